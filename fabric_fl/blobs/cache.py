@@ -39,10 +39,10 @@ class RefCountedCache(Directory):
         self._users: Counter[str] = Counter()
         self._unused: dict[str, None] = {}  # least recently used first
         self._returned: deque[str] = deque()  # finalisers append digests at any moment, without the lock
-        super().__init__(_make_folder(self, parent))
+        super().__init__(_create_cache_folder(self, parent))
 
     def path(self, digest: str, size: int) -> Path:
-        """Return the verified copy's path. The copy is kept for as long as the returned object is referenced."""
+        """Return the verified path of a cached blob, which is not evicted while the returned object is referenced."""
         with self._lock:
             self._users[digest] += 1
             self._unused.pop(digest, None)
@@ -52,7 +52,7 @@ class RefCountedCache(Directory):
             self._returned.append(digest)
             raise
         weakref.finalize(lent, self._returned.append, digest).atexit = False
-        self._remove_unused()
+        self._evict_unused_copies()
         return lent
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
@@ -61,10 +61,11 @@ class RefCountedCache(Directory):
         with self._lock:
             if adopted and not self._users[digest]:
                 self._unused[digest] = None
-        self._remove_unused()
+        self._evict_unused_copies()
         return adopted
 
-    def _remove_unused(self) -> None:
+    def _evict_unused_copies(self) -> None:
+        """Release the cached blobs whose paths were garbage-collected, and delete all but the last few unused ones."""
         with self._lock:
             while self._returned:
                 digest = self._returned.popleft()
@@ -81,11 +82,14 @@ class RefCountedCache(Directory):
 
 def temporary_copies(owner: object) -> Directory:
     """Return a temporary blob directory that is deleted when `owner` is garbage-collected."""
-    return Directory(_make_folder(owner, Path(tempfile.gettempdir())))
+    return Directory(_create_cache_folder(owner, Path(tempfile.gettempdir())))
 
 
-def _make_folder(owner: object, parent: Path) -> Path:
-    """Remove the folders of killed processes, then create one that is deleted together with `owner`."""
+def _create_cache_folder(owner: object, parent: Path) -> Path:
+    """Create a locked cache folder that is deleted when `owner` is garbage-collected.
+
+    Cache folders that killed processes left in `parent` are removed first.
+    """
     try:
         parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         _remove_stale_folders(parent)
@@ -93,7 +97,7 @@ def _make_folder(owner: object, parent: Path) -> Path:
         lock = _lock_folder(folder)
     except OSError as error:
         raise BlobStoreError(f"no copies of blobs can be kept in {parent}: {error.strerror}") from error
-    weakref.finalize(owner, _remove, folder, lock)
+    weakref.finalize(owner, _remove_folder_and_unlock, folder, lock)
     return folder
 
 
@@ -106,7 +110,7 @@ def _lock_folder(folder: Path) -> IO[bytes]:
     return lock
 
 
-def _remove(folder: Path, lock: IO[bytes]) -> None:
+def _remove_folder_and_unlock(folder: Path, lock: IO[bytes]) -> None:
     shutil.rmtree(folder, ignore_errors=True)
     lock.close()
 

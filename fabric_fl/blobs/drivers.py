@@ -39,7 +39,7 @@ class Driver:
     ca_variable: str = "SSL_CERT_FILE"
 
     def open(self, url: str, options: dict[str, Any]) -> tuple[Any, str]:
-        """Return the file system for a URL, and the path in it.
+        """Return the fsspec file system for an object store's URL, and the URL's path within that file system.
 
         This bypasses fsspec's registry, whose class for Google's buckets first queries the bucket type. That query uses
         a second protocol, needs an extra permission, and takes a minute to time out.
@@ -69,7 +69,7 @@ def driver_of(url: str) -> Driver | None:
 
 
 def require_driver(url: str) -> Driver | None:
-    """Return the URL's driver as `driver_of` does, and check that its package is installed.
+    """Return the fsspec driver for an object store's URL, checking that it is installed. None for other URLs.
 
     Raises:
         StoreDriverError: The package is not installed. The remedy contains the command that installs it.

@@ -46,13 +46,14 @@ class Directory:
         return str(self.root)
 
     def has(self, digest: str) -> bool:
+        """Return whether the directory has a regular file named by this digest, without checking its content."""
         path = self.root / digest
         return path.is_file() and not path.is_symlink()
 
     def path(self, digest: str, size: int) -> Path:
         """Return the path of a blob after verifying its digest. An unchanged file is hashed only once."""
         path = self.root / digest
-        with self._reading(digest), open_blob(path, size) as file:
+        with self._translate_read_errors(digest), open_blob(path, size) as file:
             present = fingerprint(os.fstat(file.fileno()))
             if self._verified.get(digest) != present:
                 if file_digest(file) != digest:
@@ -61,15 +62,15 @@ class Directory:
         return path
 
     def held(self, digest: str, size: int) -> Path:
-        """Return the same as `path`, because every blob in a directory is local."""
+        """Return the path of a blob after verifying its digest. All of a directory's blobs are local already."""
         return self.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the fingerprint that the blob's file had when its digest was verified, or None."""
+        """Return the metadata fingerprint that a blob's file had when its digest was last verified, or None."""
         return self._verified.get(digest)
 
     def nearby(self, digest: str, size: int) -> Path | None:
-        """Return the blob's unverified file, if it has this size; the caller checks its digest while reading it."""
+        """Return the path of a blob's file without verifying its digest, or None if no file of this size exists."""
         path = self.root / digest
         try:
             status = path.lstat()
@@ -79,12 +80,12 @@ class Directory:
 
     def chunks(self, digest: str, size: int) -> Iterator[bytes]:
         """Yield the bytes of a blob of this size. The caller must verify the digest."""
-        with self._reading(digest), open_blob(self.root / digest, size) as file:
+        with self._translate_read_errors(digest), open_blob(self.root / digest, size) as file:
             while chunk := file.read(CHUNK):
                 yield chunk
 
     def receive(self, digest: str, chunks: Iterable[bytes], *, durable: bool = True) -> int:
-        """Write a blob and return its size.
+        """Write a blob atomically from a stream of chunks, verifying its digest, and return its size.
 
         Raises:
             BlobCorruptError: The chunks do not match the digest; nothing was kept.
@@ -94,16 +95,16 @@ class Directory:
         with self._temporary_path(digest) as temporary:
             with temporary.open("wb", buffering=0) as file:
                 for chunk in chunks:
-                    with self._writing():
+                    with self._translate_write_errors():
                         write_all(file, memoryview(chunk))
                     hasher.update(chunk)
                     size += len(chunk)
                 if hasher.hexdigest() != digest:
                     raise BlobCorruptError(f"what was sent as {digest} has the digest {hasher.hexdigest()}")
                 if durable:
-                    with self._writing():
+                    with self._translate_write_errors():
                         os.fsync(file.fileno())
-            self._adopt(temporary, digest, durable=durable)
+            self._publish_temporary_file(temporary, digest, durable=durable)
         return size
 
     def write(self, digest: str, data: bytes) -> int:
@@ -122,20 +123,24 @@ class Directory:
             except (OSError, NotImplementedError):  # the second on Windows
                 return None
             size = temporary.lstat().st_size
-            with self._reading(digest), open_blob(temporary, size) as file:
+            with self._translate_read_errors(digest), open_blob(temporary, size) as file:
                 if file_digest(file) != digest:
                     raise BlobCorruptError(f"{path} does not have the digest {digest}")
-                with self._writing():
+                with self._translate_write_errors():
                     portability.set_mode(file.fileno(), MODE)
                     os.fsync(file.fileno())
-            self._adopt(temporary, digest)
+            self._publish_temporary_file(temporary, digest)
         return size
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
         """Move an already verified file into the store without reading it. Return False if it is on another device."""
-        with self._writing():
+        with self._translate_write_errors():
             self.root.mkdir(parents=True, exist_ok=True)
-        with self._reading(digest), open_blob(path, path.lstat().st_size) as file, self._writing():
+        with (
+            self._translate_read_errors(digest),
+            open_blob(path, path.lstat().st_size) as file,
+            self._translate_write_errors(),
+        ):
             portability.set_mode(file.fileno(), MODE)
             if durable:
                 os.fsync(file.fileno())
@@ -150,10 +155,10 @@ class Directory:
     def sync(self, digests: Sequence[str]) -> None:
         """Sync these blobs and their directory entries to disk."""
         for digest in digests:
-            with self._writing():
+            with self._translate_write_errors():
                 sync(self.root / digest)
         if digests:
-            with self._writing():
+            with self._translate_write_errors():
                 sync(self.root)
 
     def delete(self, digest: str) -> None:
@@ -179,8 +184,9 @@ class Directory:
             finally:
                 os.close(descriptor)
 
-    def _adopt(self, temporary: Path, digest: str, *, durable: bool = True) -> None:
-        with self._writing():
+    def _publish_temporary_file(self, temporary: Path, digest: str, *, durable: bool = True) -> None:
+        """Rename a temporary file to its digest, converting operating system errors to `BlobStoreError`."""
+        with self._translate_write_errors():
             self._rename_to_digest(temporary, digest, durable=durable)
 
     def _rename_to_digest(self, path: Path, digest: str, *, durable: bool = True) -> None:
@@ -192,7 +198,7 @@ class Directory:
     @contextmanager
     def _temporary_path(self, digest: str, *, create: bool = True) -> Iterator[Path]:
         """Yield a temporary path in the store. Any file left at that path afterwards is deleted."""
-        with self._writing():
+        with self._translate_write_errors():
             self.root.mkdir(parents=True, exist_ok=True)
             descriptor, name = tempfile.mkstemp(dir=self.root, prefix=f".{digest[:16]}-", suffix=".part")
         temporary = Path(name)
@@ -206,7 +212,8 @@ class Directory:
             temporary.unlink(missing_ok=True)
 
     @contextmanager
-    def _writing(self) -> Iterator[None]:
+    def _translate_write_errors(self) -> Iterator[None]:
+        """Convert an `OSError` within this context to `StoreFullError` if space ran out, or else `BlobStoreError`."""
         try:
             yield
         except OSError as error:
@@ -215,7 +222,8 @@ class Directory:
             raise BlobStoreError(f"the blob store {self.root} cannot be written: {error.strerror}") from error
 
     @contextmanager
-    def _reading(self, digest: str) -> Iterator[None]:
+    def _translate_read_errors(self, digest: str) -> Iterator[None]:
+        """Convert read failures within this context to the errors for a missing, corrupt or unreachable blob."""
         try:
             yield
         except BlobError as error:
@@ -231,7 +239,7 @@ class Directory:
 
 
 def file_chunks(path: Path, size: int) -> Iterator[bytes]:
-    """Yield the bytes of a regular file of this size."""
+    """Yield a file's bytes in chunks of 1 MiB, after checking that it is a regular file of the expected size."""
     with open_blob(path, size) as file:
         while chunk := file.read(CHUNK):
             yield chunk

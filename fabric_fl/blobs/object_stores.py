@@ -78,7 +78,7 @@ class ErrorResponse:
 
     @classmethod
     def of(cls, error: BaseException) -> ErrorResponse:
-        """Extract the response from a driver's exception. Each library stores it differently."""
+        """Extract the HTTP status and error code from an exception of the S3, Google Cloud or Azure driver."""
         for cause in http_client.causes(error):
             response = getattr(cause, "response", None)
             if isinstance(response, dict) and "Error" in response:  # botocore
@@ -98,6 +98,7 @@ class ErrorResponse:
 
     @property
     def is_throttled(self) -> bool:
+        """Whether the object store rejected the request because of its rate limit."""
         return self.status == 429 or self.code in _THROTTLING_CODES
 
     @property
@@ -129,13 +130,14 @@ class Bucket(Remote):
             self.ca_variable, self.retry_s = driver.ca_variable, driver.retry_s
 
     def _open(self) -> tuple[Any, str]:
+        """Return the bucket's fsspec file system, and the path of the blob store within it."""
         driver = require_driver(self._url)
         return super()._open() if driver is None else driver.open(self._url, self._options)
 
     def has(self, digest: str) -> bool:
         """Return whether the blob exists. It reads the first byte, because a HEAD request's error has no code."""
         try:
-            self._part(digest, 0, 1)
+            self._download_byte_range(digest, 0, 1)
         except BlobMissingError:
             return False
         return True
@@ -145,7 +147,7 @@ class Bucket(Remote):
         position = 0
         while position < size:
             end = position + _PART if size - position > _PART else size + 1  # an extra byte detects an oversized object
-            part = self._part(digest, position, end)
+            part = self._download_byte_range(digest, position, end)
             position += len(part)
             if position > size:
                 raise BlobCorruptError(f"{self} has more than {size} bytes under {digest}")
@@ -166,7 +168,9 @@ class Bucket(Remote):
             if isinstance(error, BlobRefusedError):
                 raise
 
-    def _part(self, digest: str, start: int, end: int) -> bytes:
+    def _download_byte_range(self, digest: str, start: int, end: int) -> bytes:
+        """Download a blob's bytes from `start` up to `end`. The result is empty if `start` is past the blob's end."""
+
         def get(filesystem: Any, path: str) -> bytes:
             try:
                 part: bytes = filesystem.cat_file(path, start=start, end=end)
@@ -179,12 +183,15 @@ class Bucket(Remote):
         return self._read(get, digest, transfer_timeout(end - start))
 
     def _put(self, filesystem: Any, source: Path, path: str) -> None:
+        """Upload a local file directly to its final name, because uploads to object stores are atomic."""
         filesystem.put_file(str(source), path)
 
     def _pipe(self, filesystem: Any, path: str, data: bytes) -> None:
+        """Upload bytes from memory directly to their final name, because uploads to object stores are atomic."""
         filesystem.pipe_file(path, data)
 
     def _read_error(self, error: BaseException, digest: str) -> BlobStoreError:
+        """Convert an object store's failed read to the matching `BlobStoreError`, by HTTP status and error code."""
         response = ErrorResponse.of(error)
         if response.is_throttled:
             return BlobUnreachableError(f"{self} is throttling requests ({response})", **_THROTTLED_ERROR)
@@ -204,6 +211,7 @@ class Bucket(Remote):
         return super()._read_error(error, digest)
 
     def _write_error(self, error: BaseException) -> BlobStoreError:
+        """Convert an object store's failed upload to the matching `BlobStoreError`, by HTTP status and error code."""
         response = ErrorResponse.of(error)
         if response.is_throttled:
             return StoreWaitError(f"{self} is throttling requests ({response})", **_THROTTLED_ERROR)
@@ -223,6 +231,9 @@ class Bucket(Remote):
         return super()._write_error(error)
 
     def _reset_credentials(self) -> dict[str, str]:
-        """Drop the file system, so that the next request rereads the credentials. Return an error code and remedy."""
+        """Discard the cached fsspec file system, so that the next request rereads the store's credentials.
+
+        Returns the `code` and `remedy` arguments for the error that reports the rejected credentials.
+        """
         self.__dict__.pop("_place", None)
         return _CREDENTIALS_ERROR

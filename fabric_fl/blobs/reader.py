@@ -60,7 +60,7 @@ class BlobReader:
             reasons["own"] = details["own"] = error.code
             remedies += _specific_remedy(error)
             away = _is_temporarily_unreachable(self._own, error)
-        for source, store in self._stores(sources):
+        for source, store in self._configured_stores(sources):
             try:
                 self._own.copy_from(store, digest, size, durable=False)  # the other store has it, too
                 return self._own.path(digest, size)
@@ -74,7 +74,7 @@ class BlobReader:
         )
 
     def unknown(self, organisations: Iterable[str]) -> tuple[str, ...]:
-        """Return those of `organisations` that have no configured store, without duplicates."""
+        """Return the MSP IDs, among those given, of other organisations whose blob store is not configured."""
         if not self._msp_id:
             return ()
         others = (organisation for organisation in organisations if organisation != self._msp_id)
@@ -88,12 +88,15 @@ class BlobReader:
             return None
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the fingerprint that this organisation's copy had when its digest was verified, or None."""
+        """Return the metadata fingerprint of this organisation's copy of a blob at its last verification, or None."""
         return self._own.verified(digest)
 
     def nearby(self, digest: str, size: int, sources: Iterable[str]) -> Path | None:
-        """Return an unverified file with this name and size, from the first source that is a directory and has one."""
-        paths = (store.nearby(digest, size) for _, store in self._stores(sources))
+        """Return the unverified path of a blob in the first listed organisation's store that has it on a local disk.
+
+        The result is None if none of the stores is a directory with a file of this name and size.
+        """
+        paths = (store.nearby(digest, size) for _, store in self._configured_stores(sources))
         return next((path for path in paths if path is not None), None)
 
     def awaits(self, digest: str, size: int, source: str) -> bool:
@@ -111,7 +114,8 @@ class BlobReader:
         """
         return self._own.keep(path, digest, size)
 
-    def _stores(self, sources: Iterable[str]) -> Iterator[tuple[str, BlobStore]]:
+    def _configured_stores(self, sources: Iterable[str]) -> Iterator[tuple[str, BlobStore]]:
+        """Return (MSP ID, blob store) for each listed organisation whose store is configured, in order and once."""
         known = ((source, self._others.get(source)) for source in dict.fromkeys(sources))
         return ((source, store) for source, store in known if store is not None)
 

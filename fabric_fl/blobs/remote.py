@@ -79,6 +79,7 @@ class Remote:
 
     @cached_property
     def _place(self) -> tuple[Any, str]:
+        """The store's fsspec file system and root path, opened with a timeout at first use."""
         try:
             filesystem, root = http_client.call_with_timeout(self.open_timeout_s, self._open)
         except ImportError as error:
@@ -86,6 +87,7 @@ class Remote:
         return filesystem, root.rstrip("/")
 
     def _open(self) -> tuple[Any, str]:
+        """Return the fsspec file system for the store's URL, and the path of the store within it."""
         url, web = (
             _http_url_and_options(self._url) if self._url.startswith(("http://", "https://")) else (self._url, {})
         )
@@ -94,6 +96,7 @@ class Remote:
 
     @cached_property
     def _copies(self) -> Directory:
+        """The local directory that caches this remote store's blobs."""
         if self._given_cache is not None:
             return Directory(self._given_cache)
         return temporary_copies(self) if self._scratch is None else RefCountedCache(self._scratch)
@@ -101,6 +104,7 @@ class Remote:
     # ---------------------------------------------------------------- reading
 
     def has(self, digest: str) -> bool:
+        """Return whether the remote store has a file under this digest, without downloading it."""
         try:  # not `exists`, which some drivers answer with False if the store is unreachable
             self._read(lambda filesystem, path: filesystem.info(path), digest)
         except BlobMissingError:
@@ -108,7 +112,7 @@ class Remote:
         return True
 
     def path(self, digest: str, size: int) -> Path:
-        """Return a local copy of the blob, its digest checked; a copy that was damaged since is replaced.
+        """Return the path of a verified local copy of a blob, downloading it if the copy is missing or damaged.
 
         Raises:
             StoreWaitError: Earlier copies cannot be uploaded yet, and fetching more would fill the disk.
@@ -119,14 +123,14 @@ class Remote:
         return self._copies.path(digest, size)
 
     def held(self, digest: str, size: int) -> Path:
-        """Return the verified local copy without downloading anything. Pending uploads are sent first."""
+        """Return the path of a blob's verified local copy, without downloading it. Pending uploads are sent first."""
         self.sync(())
         if not self._copies.has(digest):
             raise BlobMissingError(f"there is no copy of {digest} here")
         return self._copies.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the fingerprint that the local copy had when its digest was verified, or None."""
+        """Return the metadata fingerprint that a blob's local copy had when its digest was last verified, or None."""
         return self._copies.verified(digest)
 
     def nearby(self, digest: str, size: int) -> Path | None:
@@ -156,7 +160,7 @@ class Remote:
     # ---------------------------------------------------------------- writing
 
     def receive(self, digest: str, chunks: Iterable[bytes], *, durable: bool = True) -> int:
-        """Write a blob atomically and return its size.
+        """Save a blob from a stream of chunks as a verified local copy, upload it, and return its size.
 
         Raises:
             BlobCorruptError: The chunks do not match the digest; nothing was kept.
@@ -189,18 +193,24 @@ class Remote:
                     raise BlobCorruptError(f"{path} does not have the digest {digest}")
         except BlobError as error:
             raise BlobCorruptError(error.message) from error
-        self._send(digest, path, size)
+        self._upload_file(digest, path, size)
         return size
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
-        """Upload an already verified file, then move it to the local copies, or else delete it. Always return True."""
-        self._send(digest, path, path.lstat().st_size)
+        """Upload an already verified file as a blob, move it into the local cache, and return True.
+
+        If the file cannot be moved there, it is deleted.
+        """
+        self._upload_file(digest, path, path.lstat().st_size)
         if not self._copies.adopt(digest, path, durable=False):
             path.unlink()
         return True
 
     def keep(self, digest: str, path: Path) -> Path:
-        """Move an already verified file to the local copies, and upload it now or at the next `sync`."""
+        """Move an already verified file into the local blob cache, upload it, and return its cached path.
+
+        If the store does not accept writes at the moment, the upload is left to the next `sync`.
+        """
         size = path.lstat().st_size
         if not self._copies.adopt(digest, path, durable=False):
             self._copies.receive(digest, file_chunks(path, size))
@@ -218,7 +228,7 @@ class Remote:
         """
         for digest, copy in list(self._pending_uploads.items()):
             if copy.exists():
-                self._send(digest, copy, copy.lstat().st_size)
+                self._upload_file(digest, copy, copy.lstat().st_size)
             else:  # the local copy was deleted from outside
                 self._pending_uploads.pop(digest, None)
 
@@ -240,7 +250,8 @@ class Remote:
         """Evict the local copy, if there is one, from the operating system's page cache."""
         self._copies.release(digest)
 
-    def _send(self, digest: str, source: Path, size: int) -> None:
+    def _upload_file(self, digest: str, source: Path, size: int) -> None:
+        """Upload a local file as a blob, and remove its digest from the pending uploads."""
         self._write(lambda filesystem, path: self._put(filesystem, source, path), digest, size)
         self._pending_uploads.pop(digest, None)
 
@@ -249,9 +260,11 @@ class Remote:
         self._write_atomically(filesystem, path, lambda temporary: filesystem.put_file(str(source), temporary))
 
     def _pipe(self, filesystem: Any, path: str, data: bytes) -> None:
+        """Upload bytes under a temporary name and then rename the file, so that readers never see a partial blob."""
         self._write_atomically(filesystem, path, lambda temporary: filesystem.pipe_file(temporary, data))
 
     def _write_atomically(self, filesystem: Any, path: str, write: Callable[[str], object]) -> None:
+        """Upload to a temporary remote path and rename it to `path`, removing the temporary file after a failure."""
         folder, _, digest = path.rpartition("/")
         temporary = f"{folder}/.{digest[:16]}-{secrets.token_hex(8)}.part"
         filesystem.makedirs(folder, exist_ok=True)
@@ -266,7 +279,7 @@ class Remote:
     # ---------------------------------------------------------------- driver calls
 
     def _read(self, call: Callable[[Any, str], _Result], digest: str, seconds: float | None = None) -> _Result:
-        """Call the driver with a timeout, and convert its exceptions to `BlobStoreError`."""
+        """Run an fsspec operation on a blob's remote path with a timeout, converting failures to `BlobStoreError`."""
         if time.monotonic() < self._backoff_until:
             raise BlobUnreachableError(f"{self} cannot be read: {self._silence} a moment ago")
         try:
@@ -282,7 +295,7 @@ class Remote:
             raise self._read_error(error, digest) from error
 
     def _write(self, call: Callable[[Any, str], _Result], digest: str, size: int) -> _Result:
-        """As `_read`, but for an upload of `size` bytes."""
+        """Run an fsspec upload of a blob with a size-dependent timeout, converting failures to `BlobStoreError`."""
         if time.monotonic() < self._backoff_until:
             raise StoreWaitError(f"the blob store {self} cannot be written: {self._silence} a moment ago")
         try:
@@ -331,6 +344,7 @@ class Remote:
 
 
 def _failure_reason(error: BaseException) -> str:
+    """Describe why a request to a remote store failed: the network cause, or else the exception's type and text."""
     return http_client.failure_reason(error) or f"{type(error).__name__}: {error}"
 
 

@@ -67,7 +67,9 @@ class BlobStore:
         return f"BlobStore({str(self._place)!r})"
 
     def put(self, data: bytes | Path, digest: str | None = None) -> StoredBlob:
-        """Publish bytes or a file, which must not be modified afterwards. Publishing again repairs a damaged blob.
+        """Store bytes or a file as a blob, and return its digest and size.
+
+        The file must not be modified afterwards. Storing a blob again repairs a damaged copy.
 
         Args:
             data: The blob's bytes, or the path of its file.
@@ -113,7 +115,7 @@ class BlobStore:
             path.unlink()
 
     def keep(self, path: Path, digest: str, size: int) -> Path:
-        """Move a verified file into the store as `adopt` does, and return its new local path.
+        """Move a verified file into the store without waiting for the disk, and return its new local path.
 
         The blob is guaranteed to be on disk, or uploaded, only after `sync` returns.
 
@@ -153,7 +155,7 @@ class BlobStore:
         return self._place.path(_require_digest(digest), size)
 
     def held(self, digest: str, size: int) -> Path:
-        """As `path`, but only for a blob that is already on this machine. Nothing is downloaded.
+        """Return the path of a verified local file that holds the blob, without downloading anything.
 
         Raises:
             As `path`.
@@ -162,11 +164,11 @@ class BlobStore:
         return self._place.held(_require_digest(digest), size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the fingerprint that the blob's local file had when its digest was verified, or None."""
+        """Return the metadata fingerprint that a blob's local file had when its digest was last verified, or None."""
         return self._place.verified(_require_digest(digest))
 
     def nearby(self, digest: str, size: int) -> Path | None:
-        """Return the unverified local file with this name and size."""
+        """Return the unverified path of a blob if the store is a directory that has a file of this size, else None."""
         return self._place.nearby(_require_digest(digest), size)
 
     @property

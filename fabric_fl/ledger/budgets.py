@@ -7,13 +7,13 @@ from fl_chaincode.records import Budget
 
 
 def spent_of(budget: Budget) -> str:
-    """Return the epsilon of what is spent, with two decimals, rounded up."""
+    """Return the epsilon that has been spent of a privacy budget, as text with two decimals, rounded up."""
     whole = -(-budget.used // 10_000)
     return f"{whole // 100}.{whole % 100:02}"
 
 
 def spent_at(budget: Budget, epsilon: float) -> tuple[int, ...]:
-    """Convert a stated epsilon to spent divergences, as if it came from the Gaussian mechanism without subsampling.
+    """Convert a spent privacy epsilon to Rényi divergences, assuming a Gaussian mechanism without subsampling.
 
     The result is never less than what the ledger has recorded.
     """
@@ -29,4 +29,5 @@ def spent_at(budget: Budget, epsilon: float) -> tuple[int, ...]:
 
 
 def _gaussian_divergences(divergence: int) -> tuple[int, ...]:
+    """Return the Gaussian mechanism's Rényi divergence at each of the accountant's orders: order times `divergence`."""
     return tuple(order * divergence for order in privacy_accountant.ORDERS)

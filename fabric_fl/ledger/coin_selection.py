@@ -15,11 +15,13 @@ T = TypeVar("T")
 class Purse(Protocol):
     """A source of an organisation's unspent token entries."""
 
-    def entries(self, msp_id: str) -> tuple[Entry, ...]: ...
+    def entries(self, msp_id: str) -> tuple[Entry, ...]:
+        """Return an organisation's unspent token entries."""
+        ...
 
 
 def entries_covering(entries: Iterable[Entry], amount: int) -> tuple[str, ...]:
-    """Return ids of entries that together hold `amount`, the largest first so that they are few.
+    """Return the IDs of unspent token entries that add up to at least `amount`, choosing the largest first.
 
     If the entries hold too little, all are returned, and the contract reports the shortfall.
     """

@@ -54,7 +54,7 @@ def creator(network: Network, transaction: str) -> Creator:
         FabricFLError: The peer's response is not this transaction (FL-LEDGER-CREATOR).
     """
     _, identity = _verified_envelope(
-        network.contract("qscc").evaluate_locally(*_qscc_query(network.name, transaction)), transaction
+        network.contract("qscc").evaluate_locally(*_get_transaction_query(network.name, transaction)), transaction
     )
     return Creator(identity.msp_id, identity.certificate.subject.rfc4514_string(), identity.certificate_pem.decode())
 
@@ -77,7 +77,7 @@ def signed_call(
     Raises:
         As `creator`.
     """
-    envelope, identity = _verified_envelope(ask(*_qscc_query(channel, transaction)), transaction)
+    envelope, identity = _verified_envelope(ask(*_get_transaction_query(channel, transaction)), transaction)
     if check_certificate is None:
         raise _mismatch_error(transaction, f"only this peer vouches for the certificate of {identity.msp_id}")
     try:
@@ -91,11 +91,17 @@ def signed_call(
         raise _mismatch_error(transaction, str(error)) from error
 
 
-def _qscc_query(channel: str, transaction: str) -> tuple[str, str, str]:
+def _get_transaction_query(channel: str, transaction: str) -> tuple[str, str, str]:
+    """Return the function name and arguments of the `qscc` query that fetches a transaction by its ID."""
     return "GetTransactionByID", channel, transaction
 
 
 def _verified_envelope(answer: bytes, transaction: str) -> tuple[protoutil.UnpackedEnvelope, Identity]:
+    """Return the envelope and signer from a peer's `GetTransactionByID` response, after verifying them.
+
+    The transaction ID must follow from the nonce and creator, the signature must match, and the peer must have marked
+    the transaction as valid.
+    """
     try:
         processed = protoutil.unmarshal(transaction_pb2.ProcessedTransaction, answer)
         envelope = protoutil.unpack_envelope(processed.transactionEnvelope)
@@ -114,6 +120,7 @@ def _verified_envelope(answer: bytes, transaction: str) -> tuple[protoutil.Unpac
 
 
 def _mismatch_error(transaction: str, why: str) -> FabricFLError:
+    """Return the error for a peer's response that could not be verified as the requested transaction."""
     return FabricFLError(
         f"what the peer answers is not transaction {transaction[:16]}…: {why}",
         code="FL-LEDGER-CREATOR",

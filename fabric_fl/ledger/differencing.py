@@ -71,7 +71,7 @@ def masked_tasks(ledger: FLLedger) -> list[Task]:
 
 
 def same_data(ledger: FLLedger) -> Mapping[str, str]:
-    """Map each purpose to one representative of the purposes for which a member has declared the same data."""
+    """Group the data-use purposes that share a declared data set, and map each to its group's representative."""
     first: dict[str, str] = {}
     known: dict[tuple[str, str], str] = {}
 
@@ -89,7 +89,9 @@ def same_data(ledger: FLLedger) -> Mapping[str, str]:
 def exposed_updates(
     task: Task, others: Iterable[Task], same: Mapping[str, str] | None = None, weights: Weights | None = None
 ) -> tuple[ExposedUpdate, ...]:
-    """Return the updates that a masked task exposes in combination with others, sorted by member.
+    """Return the members' updates that subtracting other masked tasks' sums from this task's would reveal.
+
+    The result is sorted by member.
 
     Tasks with different purposes are not combined, unless a member has declared the same data for both.
 
@@ -119,7 +121,10 @@ def exposed_updates(
 
 
 def exposures_to_accept(task: Task, exposures: Sequence[ExposedUpdate], member: str) -> tuple[ExposedUpdate, ...]:
-    """Return the exposures that a member must accept: its own, and those of organisations outside the task."""
+    """Select the exposed updates that a member must accept before it takes part in a masked task.
+
+    These are its own update, and those of organisations that are not trainers of the task.
+    """
     return tuple(case for case in exposures if case.member == member or case.member not in task.trainers)
 
 
@@ -130,7 +135,7 @@ def safe_trainers_hint(
     same: Mapping[str, str] | None = None,
     weights: Weights | None = None,
 ) -> str:
-    """Return a sentence that suggests trainers with which the task would expose no update."""
+    """Return a sentence that suggests trainers with which a masked task would expose no member's update."""
     involved = {name for case in exposures for name in case.tasks}
     for other in reversed(others):
         if other.id not in involved or other.masking is None:
@@ -146,7 +151,10 @@ def safe_trainers_hint(
 
 
 def _exposures_from_sums(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
-    """Yield the updates that the tasks' sums expose, if a sum of `task` is needed for that or can replace one."""
+    """Yield the members' updates that can be solved for from the masked tasks' group sums.
+
+    An exposure counts only if it uses one of `task`'s sums, or if such a sum could replace one that it uses.
+    """
     tasks = (task, *others)
     sums = dict(zip((task.id for task in tasks), _reduced_sums(tasks, weights), strict=True))
     named: dict[_Group, str] = {}
@@ -161,7 +169,10 @@ def _exposures_from_sums(task: Task, others: Sequence[Task], weights: Weights) -
 
 
 def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[tuple[str, ...]]:
-    """Yield each triple in which two colluding members can read the third one's update only by combining tasks."""
+    """Yield each trio of members in which two, colluding, can derive the third's update by combining masked sums.
+
+    Trios that already form a masking group are omitted.
+    """
     groups = [group for each in _reduced_sums((task, *others), weights) for group in each]
     members = sorted({member for group in groups for member, _ in group})
     seen = {tuple(sorted(member for member, _ in group)) for group in groups}
@@ -174,7 +185,7 @@ def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Ite
 
 
 def _reduced_sums(tasks: Sequence[Task], weights: Weights) -> Iterator[list[_Group]]:
-    """Yield the sums of each task, with weights reduced by their common divisors.
+    """Yield each masked task's groups as tuples of (member, weight), with common divisors of the weights removed.
 
     Dividing one sum by a number, or one member's weight in all sums, does not change which updates are exposed.
     """
@@ -225,10 +236,10 @@ class _Elimination:
         self.parts: dict[_Group, tuple[int, ...]] = {}  # by group, the basis indices that it depends on
         self.linked: list[int] = []  # union-find parents: basis groups that can replace each other
         for group in groups:
-            self._add(group)
+            self._add_equation(group)
 
-    def _add(self, group: _Group) -> None:
-        """Add a group's sum to the system of equations."""
+    def _add_equation(self, group: _Group) -> None:
+        """Add a masking group's weighted sum to the linear system, keeping the system in reduced row echelon form."""
         prime, size = self.prime, len(self.members)
         mine = {self.places[member]: times for member, times in group}
         known = [(self.rows[place], times) for place, times in mine.items() if place in self.rows]
@@ -240,25 +251,32 @@ class _Elimination:
         first = next((place for place, value in enumerate(left) if value), None)
         if first is None:
             self.parts[group] = tuple(place for place, value in enumerate(made) if value % prime)
-            self._link(self.parts[group])
+            self._union_find_merge(self.parts[group])
             return
         made = [-value % prime for value in made]
         made[len(self.basis)] = 1
         inverse = pow(left[first], -1, prime)
         new = _Row([value * inverse % prime for value in left], [value * inverse % prime for value in made])
         for row in self.rows.values():
-            self._subtract(row, row.members[first], new)
+            self._subtract_row_multiple(row, row.members[first], new)
         self.rows[first] = new
         self.parts[group] = (len(self.basis),)
         self.linked.append(len(self.basis))
         self.basis.append(group)
 
     def joined(self, group: _Group) -> int:
-        """Return the ID of a group's component. Groups share it if one can replace the other in some combination."""
-        return self._root(self.parts[group][0])
+        """Return the ID of the set of linearly dependent sums to which a masking group's sum belongs.
+
+        Two sums are in the same set if one can replace the other in some linear combination.
+        """
+        return self._union_find_root(self.parts[group][0])
 
     def single(self) -> Iterator[tuple[str, str | None, list[_Group]]]:
-        """Yield each exposed member, the one member that can read it or None for anyone, and the groups needed."""
+        """Yield (member, reader, groups) for each member whose update can be solved for from the groups' sums.
+
+        `reader` is the one member that can solve for it by subtracting its own update, or None if anyone can. `groups`
+        are the masking groups whose sums are needed.
+        """
         free = [place for place in range(len(self.members)) if place not in self.rows]
         alike: dict[tuple[int, ...], list[tuple[int, int]]] = {
             tuple(int(place == other) for other in free): [(place, 0)] for place in free
@@ -267,7 +285,7 @@ class _Elimination:
             rest = [row.members[other] for other in free]
             lead = next((value for value in rest if value), None)
             if lead is None:
-                yield self.members[place], None, self._groups(row.groups)
+                yield self.members[place], None, self._groups_with_nonzero_coefficient(row.groups)
                 continue
             inverse = pow(lead, -1, self.prime)
             alike.setdefault(tuple(value * inverse % self.prime for value in rest), []).append((place, lead))
@@ -275,35 +293,42 @@ class _Elimination:
             for place, lead in rows:
                 for other, factor in rows:
                     if other != place:
-                        yield self.members[place], self.members[other], self._difference(place, lead, other, factor)
+                        yield (
+                            self.members[place],
+                            self.members[other],
+                            self._groups_isolating_pair(place, lead, other, factor),
+                        )
 
-    def _difference(self, place: int, lead: int, other: int, factor: int) -> list[_Group]:
-        """Return the groups whose sums leave only these two members."""
+    def _groups_isolating_pair(self, place: int, lead: int, other: int, factor: int) -> list[_Group]:
+        """Return the masking groups whose sums combine linearly to cancel the updates of all but two given members."""
         if not lead or not factor:  # one of them has no pivot row, so the other's row holds just these two
-            return self._groups(self.rows[place if lead else other].groups)
+            return self._groups_with_nonzero_coefficient(self.rows[place if lead else other].groups)
         row = _Row(list(self.rows[place].members), list(self.rows[place].groups))
-        self._subtract(row, lead * pow(factor, -1, self.prime), self.rows[other])
-        return self._groups(row.groups)
+        self._subtract_row_multiple(row, lead * pow(factor, -1, self.prime), self.rows[other])
+        return self._groups_with_nonzero_coefficient(row.groups)
 
-    def _groups(self, amounts: Sequence[int]) -> list[_Group]:
+    def _groups_with_nonzero_coefficient(self, amounts: Sequence[int]) -> list[_Group]:
         return [group for group, amount in zip(self.basis, amounts, strict=False) if amount]
 
-    def _subtract(self, row: _Row, factor: int, other: _Row) -> None:
+    def _subtract_row_multiple(self, row: _Row, factor: int, other: _Row) -> None:
+        """Subtract `factor` times the row `other` from `row`, in place and modulo the prime."""
         if factor:
             row.members = [(a - factor * b) % self.prime for a, b in zip(row.members, other.members, strict=True)]
             row.groups = [(a - factor * b) % self.prime for a, b in zip(row.groups, other.groups, strict=True)]
 
-    def _link(self, places: Sequence[int]) -> None:
+    def _union_find_merge(self, places: Sequence[int]) -> None:
+        """Merge the union-find sets that contain these indices of linearly independent sums."""
         for place in places[1:]:
-            self.linked[self._root(place)] = self._root(places[0])
+            self.linked[self._union_find_root(place)] = self._union_find_root(places[0])
 
-    def _root(self, place: int) -> int:
+    def _union_find_root(self, place: int) -> int:
         while self.linked[place] != place:
             self.linked[place] = place = self.linked[self.linked[place]]
         return place
 
 
 def _weighted_sum(rows: Sequence[tuple[Sequence[int], int]], size: int) -> list[int]:
+    """Return the element-wise sum of integer vectors, each multiplied by its weight."""
     total = [0] * size
     for row, times in rows:
         total = list(map(add, total, row if times == 1 else [times * value for value in row]))

@@ -44,7 +44,7 @@ class Sentence(str):
 
 
 def joined(between: str, texts: Iterable[str]) -> Sentence:
-    """Join texts with a separator, keeping track of the MSP IDs in them."""
+    """Join texts with a separator into a `Sentence`, a string that remembers which of its parts are MSP IDs."""
     parts: list[tuple[str, bool]] = []
     for text in texts:
         if parts and between:
@@ -54,12 +54,12 @@ def joined(between: str, texts: Iterable[str]) -> Sentence:
 
 
 def called(msp_id: str) -> Sentence:
-    """Return an MSP ID as a `Sentence`, so that `named` can show the organisation's name."""
+    """Return an MSP ID as a string that is marked for later replacement by the organisation's display name."""
     return Sentence(msp_id, [(msp_id, True)])
 
 
 def organisations(msp_ids: Iterable[str], between: str = ", ") -> Sentence:
-    """Return organisations as a part of a sentence: "Org1MSP, Org2MSP"."""
+    """Join MSP IDs into text such as "Org1MSP, Org2MSP", marked for later replacement by display names."""
     return joined(between, map(called, msp_ids))
 
 
@@ -76,7 +76,7 @@ def named(text: str, names: Mapping[str, str], *, ids: bool = True) -> str:
 
 
 def distinct(registered: Mapping[str, str]) -> dict[str, str]:
-    """Return the names to show, by MSP ID. The ID follows a name that could be mistaken for another member's.
+    """Return the organisations' display names by MSP ID, appending the ID to names that could be confused.
 
     Invisible marks are dropped, because one that changes the direction of writing reverses the text after it.
     """
@@ -104,12 +104,13 @@ def _skeleton(name: str) -> str:
 
 
 def _display_name(msp_id: str, names: Mapping[str, str], *, ids: bool) -> str:
+    """Return an organisation's registered name, optionally with its MSP ID in brackets, or the ID if it has no name."""
     name = names.get(msp_id)
     return f"{name} ({msp_id})" if name and ids else name or msp_id
 
 
 def all_of(msp_ids: Sequence[str]) -> Sentence:
-    """Return organisations as people list them: "Org1MSP, Org2MSP and Org3MSP"."""
+    """Join MSP IDs into an English list such as "Org1MSP, Org2MSP and Org3MSP"."""
     return joined(" and ", filter(None, (organisations(msp_ids[:-1]), called(msp_ids[-1]))))
 
 

@@ -18,6 +18,7 @@ class MarketCalls(ContractCalls):
         return self._write(Publication, "prices:Publish", fields)
 
     def prices(self, provider: str) -> PriceList:
+        """Return a provider's current price list for its services."""
         return self._read(PriceList, "prices:Read", provider)
 
     # Orders
@@ -33,7 +34,7 @@ class MarketCalls(ContractCalls):
         quantity: int,
         job: str,
     ) -> Order:
-        """Order a job and lock what it costs.
+        """Order a job from a provider, and hold the tokens that it costs in escrow.
 
         Args:
             request_id: The order's ID, unique among the caller's orders.
@@ -52,16 +53,19 @@ class MarketCalls(ContractCalls):
         return self._write(Order, "orders:Confirm", order)
 
     def refund_order(self, buyer: str, order: str) -> Order:
+        """Refund a job order as its provider, which returns the escrowed tokens to the buyer."""
         return self._write(Order, "orders:Refund", buyer, order)
 
     def vote_on_order(self, buyer: str, order: str, outcome: str) -> Ballot:
-        """Vote to "settle" or to "refund"; `decide_order` carries it out when a majority has."""
+        """Vote to "settle" or "refund" a disputed job order. `decide_order` applies the majority's outcome."""
         return self._write(Ballot, "orders:Vote", buyer, order, outcome)
 
     def decide_order(self, buyer: str, order: str, outcome: str) -> Order:
+        """Settle or refund a disputed job order, once a majority has voted for that outcome."""
         return self._write(Order, "orders:Decide", buyer, order, outcome)
 
     def order(self, buyer: str, order: str) -> Order:
+        """Return the record of a job order, by its buyer and ID."""
         return self._read(Order, "orders:Read", buyer, order)
 
     # Offers
@@ -69,7 +73,7 @@ class MarketCalls(ContractCalls):
     def make_offer(
         self, request_id: str, inputs: Iterable[str], *, amount: int, price: int, currency: str, terms: str = ""
     ) -> Offer:
-        """Offer tokens for money, and lock them.
+        """Offer tokens for sale for money, and hold them in escrow.
 
         Args:
             request_id: The offer's ID, unique among the caller's offers.
@@ -83,30 +87,33 @@ class MarketCalls(ContractCalls):
         return self._write(Offer, "offers:Make", {"request_id": request_id, "inputs": list(inputs), **fields})
 
     def take_offer(self, seller: str, offer: str, reference: str) -> Offer:
-        """Take an offer and name the reference under which the money is paid."""
+        """Accept a seller's offer of tokens, giving the reference of the money transfer that will pay for them."""
         return self._write(Offer, "offers:Take", seller, offer, reference)
 
     def withdraw_offer(self, offer: str) -> Offer:
+        """Withdraw the caller's offer of tokens before a buyer takes it, which releases the tokens from escrow."""
         return self._write(Offer, "offers:Withdraw", offer)
 
     def confirm_offer(self, offer: str, reference: str) -> Offer:
-        """Confirm that the money of the caller's offer has come, which gives the buyer the tokens."""
+        """Confirm, as the seller of tokens, that the buyer's money has arrived, which gives the buyer the tokens."""
         return self._write(Offer, "offers:Confirm", offer, reference)
 
     def cancel_offer(self, seller: str, offer: str) -> Offer:
-        """Ask to cancel a taken offer; it is cancelled when the other side has asked, too."""
+        """Ask to cancel a sale of tokens that a buyer has accepted. Both seller and buyer must ask."""
         return self._write(Offer, "offers:Cancel", seller, offer)
 
     def vote_on_offer(self, seller: str, offer: str, outcome: str) -> Ballot:
-        """Vote to "settle" or to "cancel"; `decide_offer` carries it out when a majority has."""
+        """Vote to "settle" or "cancel" a disputed sale of tokens. `decide_offer` applies the majority's outcome."""
         return self._write(Ballot, "offers:Vote", seller, offer, outcome)
 
     def decide_offer(self, seller: str, offer: str, outcome: str) -> Offer:
+        """Settle or cancel a disputed sale of tokens, once a majority has voted for that outcome."""
         return self._write(Offer, "offers:Decide", seller, offer, outcome)
 
     def offer(self, seller: str, offer: str) -> Offer:
+        """Return the record of an offer to sell tokens, by its seller and ID."""
         return self._read(Offer, "offers:Read", seller, offer)
 
     def volumes(self) -> dict[str, Any]:
-        """Return what was sold in each currency and of each service, and what is locked, as market:Volumes says."""
+        """Return the market's totals: sales by currency and by service, and the tokens held in escrow."""
         return dict(decoded(self._evaluate("market:Volumes")))

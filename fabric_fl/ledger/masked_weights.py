@@ -59,11 +59,11 @@ class MaskedTasks:
         self._models: dict[str, frozenset[str]] = {}
 
     def without(self, ended: str) -> Self:
-        """Return these tasks without `ended`: a task that ends before its first round reveals nothing."""
+        """Return a copy of these masked tasks that omits one which will end before its first round reveals a sum."""
         return type(self)(self._ledger, (task for task in self.tasks if task.id != ended))
 
     def exposed(self, task: Task, *, use_weights: bool = True) -> tuple[ExposedUpdate, ...]:
-        """Return the updates that a task would expose in combination with the tasks of its family.
+        """Return the members' updates that subtracting related masked tasks' sums from this task's would reveal.
 
         Args:
             task: The task to check, which need not be on the ledger yet.
@@ -73,8 +73,10 @@ class MaskedTasks:
         Raises:
             LedgerFormatError: A task whose sums could be combined with this one's needs a newer version.
         """
-        family = self._family(task)
-        for other in _connected(task, [other for other in family if self._same_data(task, other)]):
+        family = self._subtractable_tasks(task)
+        for other in _tasks_linked_by_trainers(
+            task, [other for other in family if self._may_use_same_data(task, other)]
+        ):
             require_understood(other, f"it cannot be checked whether {task.id} reveals an organisation's update")
         shown = exposed_updates(task, family, self.same, self.weights if use_weights else None)
         if not shown or not _is_analysis(task):
@@ -84,8 +86,11 @@ class MaskedTasks:
         )
 
     def approximately_exposed(self, task: Task) -> tuple[ExposedUpdate, ...]:
-        """Return the updates that a task would approximately expose, with other tasks that train the same network."""
-        family = self._family(task)
+        """Return the members' updates that could be estimated, though not exactly, by subtracting masked sums.
+
+        The sums are those of this task and of tasks that train the same architecture from unrelated models.
+        """
+        family = self._subtractable_tasks(task)
         alike = [
             other
             for other in self.tasks
@@ -98,28 +103,28 @@ class MaskedTasks:
         return tuple(replace(case, is_approximate=True) for case in cases if case.member not in exact)
 
     def readable_by_two(self, task: Task) -> tuple[tuple[str, ...], ...]:
-        """Return each triple in which two colluding members can read the third one's update by combining tasks."""
-        family = [other for other in self._family(task) if self._same_data(task, other)]
+        """Return each trio of members in which two, colluding, can derive the third's update from masked sums."""
+        family = [other for other in self._subtractable_tasks(task) if self._may_use_same_data(task, other)]
         readable = readable_by_two(task, family, self.weights) if family else ()
         return tuple(
             three for three in readable if not _is_analysis(task) or self.tables.readable(three, [task, *family])
         )
 
     def safe_trainers_hint(self, task: Task, exposures: tuple[ExposedUpdate, ...]) -> str:
-        """Return a sentence that suggests trainers with which the task would expose no update."""
-        return safe_trainers_hint(task, self._family(task), exposures, self.same, self.weights)
+        """Return a sentence that suggests trainers with which a masked task would expose no member's update."""
+        return safe_trainers_hint(task, self._subtractable_tasks(task), exposures, self.same, self.weights)
 
     def kept_weight(self, task: Task, member: str) -> int | None:
-        """Return the weight that a member keeps from other tasks on the same data; None if it has joined none.
+        """Return the aggregation weight that a member must reuse from other masked tasks on the same data, or None.
 
         Earlier versions changed the weight when the data grew. In that case the most frequent weight is returned.
         """
         joined = [
             other
             for other in self.tasks
-            if other.id != task.id and (other.id, member) in self.weights and self._same_data(task, other)
+            if other.id != task.id and (other.id, member) in self.weights and self._may_use_same_data(task, other)
         ]
-        family = self._family(task)
+        family = self._subtractable_tasks(task)
         counted = Counter(
             self.weights[other.id, member]
             for other in [other for other in joined if other in family]
@@ -128,33 +133,37 @@ class MaskedTasks:
         return max(counted, key=lambda weight: (counted[weight], weight), default=None)
 
     def overweight_trainers(self, task: Task) -> Iterator[tuple[str, int]]:
-        """Yield each trainer whose kept weight exceeds the task's `max_examples`, as a `Sentence`, with that weight."""
+        """Yield (MSP ID, weight) for each trainer whose weight from earlier masked tasks exceeds `max_examples`."""
         for member in task.trainers:
             kept = None if _is_analysis(task) else self.kept_weight(task, member)
             if kept is not None and kept > task.max_examples:
                 yield called(member), kept
 
-    def _same_data(self, task: Task, other: Task) -> bool:
+    def _may_use_same_data(self, task: Task, other: Task) -> bool:
+        """Return whether two tasks may use the same data: one names no purpose, or their purposes share a data set."""
         purposes = {self.same.get(each.purpose, each.purpose) for each in (task, other) if each.purpose is not None}
         return len(purposes) < 2
 
-    def _family(self, task: Task) -> list[Task]:
-        """Return the other tasks whose sums can differ from this task's only in members and weights."""
+    def _subtractable_tasks(self, task: Task) -> list[Task]:
+        """Return the other tasks whose masked sums could be subtracted from this task's to isolate an update.
+
+        These are analyses that may cover the same people, and tasks linked to this one by a chain of shared models.
+        """
         family = {task.id}
         left = [other for other in self.tasks if other.id != task.id and other.model.size == task.model.size]
         if _is_analysis(task):
             analyses = filter(_is_analysis, self.tasks)
             family |= {other.id for other in analyses if may_share_people(task, other, self._same_populations)}
             left = [other for other in left if not _is_analysis(other)]  # All analyses start from zeros.
-        known = self._models_of(task) if left else frozenset()
-        while more := [other for other in left if known & self._models_of(other)]:
+        known = self._model_digests(task) if left else frozenset()
+        while more := [other for other in left if known & self._model_digests(other)]:
             left = [other for other in left if other not in more]
             family |= {other.id for other in more}
-            known = known.union(*map(self._models_of, more))
+            known = known.union(*map(self._model_digests, more))
         return [other for other in self.tasks if other.id in family - {task.id}]
 
-    def _models_of(self, task: Task) -> frozenset[str]:
-        """Return the digests of a task's models, the one that it starts from among them."""
+    def _model_digests(self, task: Task) -> frozenset[str]:
+        """Return the digests of a task's global models, including its initial model."""
         if task not in self.tasks:
             return frozenset([task.model.initial])
         if task.id not in self._models:
@@ -163,8 +172,8 @@ class MaskedTasks:
         return self._models[task.id]
 
 
-def _connected(task: Task, others: list[Task]) -> Iterator[Task]:
-    """Yield the tasks that share a trainer with this one, or with another that is yielded."""
+def _tasks_linked_by_trainers(task: Task, others: list[Task]) -> Iterator[Task]:
+    """Yield the tasks that share a trainer with this task, directly or through a chain of other tasks."""
     trainers = set(task.trainers)
     while more := [other for other in others if not trainers.isdisjoint(other.trainers)]:
         others = [other for other in others if trainers.isdisjoint(other.trainers)]

@@ -30,9 +30,11 @@ class MemberCalls(ContractCalls):
     """consortium:*, participants:*, declarations:*, privacy:*. A participant is always the caller's organisation."""
 
     def init_consortium(self) -> Consortium:
+        """Write the consortium's initial list of members to the ledger, from the contract's configuration."""
         return self._write(Consortium, "consortium:Init")
 
     def consortium(self) -> Consortium:
+        """Return the ledger's record of the consortium, which lists its member organisations."""
         return self._read(Consortium, "consortium:Read")
 
     def vote_on_motion(
@@ -60,7 +62,7 @@ class MemberCalls(ContractCalls):
         return self._write(Motion, "consortium:Vote", order)
 
     def request_for(self, kind: str, subject: str) -> str:
-        """Return the `request_id` to use for a motion, so that all votes for it are counted together.
+        """Return the ID under which to vote for a governance motion, so that all votes for it are counted together.
 
         It is the ID of an open motion, or of a carried one that still holds, or else a new ID. New IDs are
         deterministic, so two organisations that start at the same moment get the same one.
@@ -70,7 +72,7 @@ class MemberCalls(ContractCalls):
         still_open = [motion for motion in same if not motion.carried]
         if still_open:
             return min(still_open, key=lambda motion: (-len(motion.votes), motion.request_id)).request_id
-        if same and self._still_holds(kind, subject):
+        if same and self._motion_still_in_effect(kind, subject):
             return same[-1].request_id
         about = re.sub("[^a-z0-9]+", "-", f"{kind}-{subject}".lower())[:_MAX_ID_STEM]
         return next(name for name in chain([about], (f"{about}-{n}" for n in count(2))) if name not in motions)
@@ -79,8 +81,8 @@ class MemberCalls(ContractCalls):
         """Vote against a motion that is not yet carried. The organisation is then no longer asked to vote on it."""
         return self._write(Motion, "consortium:Oppose", request_id)
 
-    def _still_holds(self, kind: str, subject: str) -> bool:
-        """Return whether a carried motion still holds: a member may have come back, but a cancelled task never does."""
+    def _motion_still_in_effect(self, kind: str, subject: str) -> bool:
+        """Return whether a passed governance motion, such as a suspension, has not been reversed since."""
         if kind == DISMISS:
             return all(each.status != ACTIVE for each in self.participants() if each.msp_id == subject)
         if kind in (ADD, REMOVE):
@@ -92,15 +94,17 @@ class MemberCalls(ContractCalls):
         return self._write(Motion, "consortium:Retract", request_id)
 
     def motion(self, request_id: str) -> Motion:
+        """Return a governance motion and its votes, by the motion's ID."""
         return self._read(Motion, "consortium:Motion", request_id)
 
     def motions(self) -> tuple[Motion, ...]:
+        """Return all of the consortium's governance motions, with their votes."""
         return self._list(Motion.from_json, "consortium:Motions")
 
     def register(
         self, name: str, description: str = "", contact: str | None = None, *, admission: str | None = None
     ) -> Participant:
-        """Register the caller's organisation, or return its record if that was done.
+        """Register the caller's organisation as a participant, or return its record if it is already registered.
 
         Args:
             name: The organisation's display name.
@@ -116,7 +120,7 @@ class MemberCalls(ContractCalls):
     def update_profile(
         self, *, name: str | None = None, description: str | None = None, contact: str | None = None
     ) -> Participant:
-        """Change parts of the profile; None leaves a part as it is, and an empty contact takes it back."""
+        """Change the organisation's name, description or contact. None keeps a field, and "" removes the contact."""
         fields = {"name": name, "description": description, "contact": contact}
         return self._write(
             Participant, "participants:Update", {part: text for part, text in fields.items() if text is not None}
@@ -135,15 +139,17 @@ class MemberCalls(ContractCalls):
         return self._write(Participant, "participants:Withdraw")
 
     def participant(self, msp_id: str) -> Participant:
+        """Return a registered organisation's profile and status, by its MSP ID."""
         return self._read(Participant, "participants:Read", msp_id)
 
     def participants(self) -> tuple[Participant, ...]:
+        """Return the profile and status of every registered organisation."""
         return self._list(Participant.from_json, "participants:List")
 
     def declare(
         self, purpose: str, number: int, *, digest: str, num_examples: int, last_round: int | None = None
     ) -> Declaration:
-        """Declare the data that the caller trains on for a purpose, in place of what it declared before.
+        """Record the digest and size of the caller's training data for a purpose, replacing its earlier declaration.
 
         Args:
             purpose: the purpose of the data use, which tasks refer to.
@@ -166,7 +172,7 @@ class MemberCalls(ContractCalls):
         return self._write(Budget, "privacy:Declare", {"purpose": purpose, "epsilon": epsilon, "delta": delta})
 
     def pay_again(self, task: str, number: int) -> Charge:
-        """Charge the privacy budget again for a round's model, because the noisy update for it was lost."""
+        """Charge the caller's privacy budget a second time for a round, because it lost its first noisy update."""
         return self._write(Charge, "privacy:PayAgain", task, number)
 
     def recall_spent(self, purpose: str, spent: Sequence[int]) -> Budget:
@@ -179,28 +185,31 @@ class MemberCalls(ContractCalls):
         return self._write(Budget, "privacy:Recall", {"purpose": purpose, "spent": list(spent)})
 
     def budget(self, msp_id: str, purpose: str) -> Budget:
-        return parsed(_budget, self._evaluate("privacy:Read", msp_id, purpose))
+        """Return an organisation's differential privacy budget for a purpose, with the amount spent."""
+        return parsed(_parse_budget, self._evaluate("privacy:Read", msp_id, purpose))
 
     def budgets(self, msp_id: str) -> tuple[Budget, ...]:
-        """Return an organisation's privacy budgets; none where the contract is older than they are."""
+        """Return an organisation's privacy budgets, or an empty tuple if the contract is too old to support them."""
         try:
-            return self._list(_budget, "privacy:List", msp_id)
+            return self._list(_parse_budget, "privacy:List", msp_id)
         except LedgerRefused as refusal:
             if refusal.code != "FL-FUNCTION-UNKNOWN":
                 raise
             return ()
 
     def revoke(self, purpose: str, number: int) -> Declaration:
-        """Revoke a declaration of the caller's for good, which marks every model that it went into."""
+        """Permanently revoke one of the caller's data declarations, which flags every model trained on that data."""
         return self._write(Declaration, "declarations:Revoke", purpose, number)
 
     def declaration(self, msp_id: str, purpose: str, number: int) -> Declaration:
+        """Return one of an organisation's declarations of its training data, by purpose and number."""
         return self._read(Declaration, "declarations:Read", msp_id, purpose, number)
 
     def declarations(self, msp_id: str) -> tuple[Declaration, ...]:
+        """Return all declarations that an organisation has made of its training data."""
         return self._list(Declaration.from_json, "declarations:List", msp_id)
 
 
-def _budget(value: Mapping[str, Any]) -> Budget:
-    """Parse the budget in a query's response. The record computes the used epsilon itself."""
+def _parse_budget(value: Mapping[str, Any]) -> Budget:
+    """Parse the privacy budget record in a query's response. The record computes the spent epsilon itself."""
     return Budget.from_json(value["budget"])

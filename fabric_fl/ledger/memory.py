@@ -31,18 +31,20 @@ class MemoryLedger:
 
     @property
     def height(self) -> int:
+        """The number of blocks in the in-memory chain."""
         return self._chain.height
 
     def client(self, msp_id: str, *, roles: Sequence[str] = ROLES) -> FLLedger:
-        """Return the ledger in the name of one organisation, with a client certificate that has these roles."""
+        """Return a ledger client that acts as one organisation, with a client certificate that has these roles."""
         caller = Caller(msp_id, common_name="user", attributes={ROLES_ATTRIBUTE: ",".join(roles)})
         return FLLedger(MemoryContract(self, caller), self.events, signed=self._signed.__getitem__)
 
     def events(self, start_block: int | None = None) -> MemoryEvents:
-        """Return the events of the blocks from this one on; from the next one if none is given."""
+        """Return a stream of chaincode events from `start_block` on, by default from the next block."""
         return MemoryEvents(self, self._chain.height + 1 if start_block is None else start_block)
 
     def submit(self, caller: Caller, function: str, *args: str) -> bytes:
+        """Execute and commit a contract call as `caller`, and return its result or raise `LedgerRefused`."""
         try:
             with self._changed:
                 transaction = self._chain.endorse(caller, function, *args)
@@ -56,13 +58,14 @@ class MemoryLedger:
         return transaction.outcome.payload
 
     def evaluate(self, caller: Caller, function: str, *args: str) -> bytes:
+        """Execute a contract call as `caller` without committing it, and return its result or raise `LedgerRefused`."""
         try:
             return self._chain.evaluate(caller, function, *args)
         except FLError as error:
             raise LedgerRefused(error.code, error.message) from error
 
     def next_event(self, index: int, closed: threading.Event) -> ChaincodeEvent | None:
-        """Wait for the event with this index since the beginning; None when the reader was closed."""
+        """Wait for the chain's chaincode event number `index` and return it, or return None once `closed` is set."""
         with self._changed:
             self._changed.wait_for(lambda: closed.is_set() or len(self._chain.events) > index)
             if closed.is_set():
@@ -71,6 +74,7 @@ class MemoryLedger:
         return ChaincodeEvent(block, f"{index:064x}", "fl", name, payload)
 
     def wake(self) -> None:
+        """Wake all threads that wait for a chaincode event, so that they notice if their stream was closed."""
         with self._changed:
             self._changed.notify_all()
 
@@ -83,9 +87,11 @@ class MemoryContract:
         self._caller = caller
 
     def submit(self, name: str, /, *args: str) -> bytes:
+        """Execute and commit a contract call on the in-memory ledger, and return its result."""
         return self._ledger.submit(self._caller, name, *args)
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
+        """Execute a contract call on the in-memory ledger without committing it, and return its result."""
         return self._ledger.evaluate(self._caller, name, *args)
 
 
@@ -105,5 +111,6 @@ class MemoryEvents:
                 yield event
 
     def close(self) -> None:
+        """End the event stream, and wake the thread that is waiting for its next event."""
         self._closed.set()
         self._ledger.wake()

@@ -34,7 +34,7 @@ def money(minor: int, currency: str) -> str:
 
 
 def to_minor_units(text: str, currency: str) -> int:
-    """Return the amount to store for one that a person has typed: 1050 for "10.5" euros.
+    """Parse a typed amount of money into the currency's smallest unit, such as 1050 cents for "10.5" euros.
 
     Raises:
         FabricFLError: It is not a positive amount, or has more decimals than the currency.

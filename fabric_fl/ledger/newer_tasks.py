@@ -38,7 +38,7 @@ def read_listed(value: Any) -> Task:
 
 
 def read_task(value: Any) -> Task:
-    """Read a task's JSON for a use that needs all of it.
+    """Parse a task's JSON strictly, rejecting fields that only a newer version knows.
 
     Raises:
         LedgerFormatError: It has a field that this version does not know.
@@ -50,7 +50,7 @@ def read_task(value: Any) -> Task:
 
 
 def objection_to(spec: Mapping[str, Any]) -> str:
-    """Return why this version's contract would reject a specification; "" if it would not."""
+    """Return why this version's contract would reject a task specification, or "" if it would accept it."""
     try:
         specification("task", canonical.encode(dict(spec)).decode())
     except FLError as error:

@@ -1,4 +1,4 @@
-"""Which tasks on a ledger may be about the same people, by their plans and columns."""
+"""Decide whether two tasks may cover the same people, from the populations and columns in their data schemas."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from fl_chaincode.records import Task
 
 
 def population_in(task: Task) -> Population | None:
-    """Return the population that a task's plan names; None if it names none."""
-    subject = _subject(task.data)
+    """Return the population of people that a task's analysis plan names, or None if it names none."""
+    subject = _population_and_columns(task.data)
     return None if subject is None else subject.population
 
 
 def populations_on(ledger: FLLedger) -> list[Population]:
-    """Return each population that a task names, once, in the order of their names."""
+    """Return the distinct populations of people that the ledger's tasks analyse, sorted by name."""
     named: dict[str, Population] = {}
     for population in filter(None, map(population_in, ledger.tasks())):
         named.setdefault(population.id, population)
@@ -38,7 +38,7 @@ def may_share_people(task: Task, other: Task, same_populations: Collection[str] 
         other: Another one.
         same_populations: IDs of other populations that have patients of the first task.
     """
-    one, two = _subject(task.data), _subject(other.data)
+    one, two = _population_and_columns(task.data), _population_and_columns(other.data)
     if one is None or two is None:
         return True
     if one.population is not None and two.population is not None:
@@ -56,8 +56,11 @@ class _Subject:
 
 
 @lru_cache(maxsize=4096)
-def _subject(data: str | None) -> _Subject | None:
-    """Return what a task's `data` says; None if it has no columns, or cannot be read. `DataSpec` is much slower."""
+def _population_and_columns(data: str | None) -> _Subject | None:
+    """Parse the population and columns from a task's data schema, or return None if it has neither or is malformed.
+
+    This reads the JSON directly, because `DataSpec` is much slower.
+    """
     try:
         fields = json.loads(data or "")
         named = fields.get("plan", {}).get("population")

@@ -101,6 +101,7 @@ class RecordCalls(ContractCalls):
                 return
 
     def _history_page(self, key: str, query: Mapping[str, object]) -> Any:
+        """Query one page of a ledger key's history, raising a clear error if the peer does not have that history."""
         try:
             return decoded(self._evaluate("records:History", query))
         except EvaluateError as error:
@@ -112,7 +113,7 @@ class RecordCalls(ContractCalls):
                 remedy="Set ledger.history.enableHistoryDatabase to true in the peer's core.yaml, and restart it.",
             ) from error
         except LedgerRefused as error:
-            if error.code != "FL-RECORD-UNKNOWN" or not self._exists(key):
+            if error.code != "FL-RECORD-UNKNOWN" or not self._record_exists(key):
                 raise
             raise LedgerRefused(
                 NO_HISTORY,
@@ -120,7 +121,7 @@ class RecordCalls(ContractCalls):
                 remedy="In connection.json, list first a peer of your organisation that has all blocks.",
             ) from None
 
-    def _exists(self, key: str) -> bool:
+    def _record_exists(self, key: str) -> bool:
         try:
             self.record(key)
         except LedgerRefused:

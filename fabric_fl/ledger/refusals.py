@@ -41,7 +41,7 @@ class Refusal(NamedTuple):
 
     @property
     def reason(self) -> str:
-        """The sentence without the round's number."""
+        """A sentence that says whose model updates were rejected and why, without the round's number."""
         updates = "update" if len(self.participants) == 1 else "updates"
         verb = "is" if len(self.participants) == 1 else "are"
         why = _WHY.get(self.code, f"the validators found {self.code}")
@@ -63,7 +63,7 @@ def refusals(number: int, refused: Mapping[str, str]) -> tuple[Refusal, ...]:
 
 
 def last_refusals(ledger: FLLedger, status: TaskStatus) -> tuple[Refusal, ...]:
-    """Return whose updates the round before the present one refused."""
+    """Return the updates that were rejected in a task's previous round, grouped by reason."""
     number = status.round.number - 1
     if status.model.round == number:
         return refusals(number, status.model.refused)
@@ -73,7 +73,7 @@ def last_refusals(ledger: FLLedger, status: TaskStatus) -> tuple[Refusal, ...]:
 
 
 def all_refusals(ledger: FLLedger, task: str) -> Iterator[Refusal]:
-    """Yield whose updates a task's rounds have refused, the first round first."""
+    """Yield the updates that were rejected in any round of a task, grouped by round and reason, oldest first."""
     refused = {model.round: model.refused for model in ledger.records(Model, {"task": task})}
     refused |= {round_.number: round_.refused for round_ in ledger.rounds(task) if round_.status == ABORTED}
     for number in sorted(refused):

@@ -77,6 +77,7 @@ class Action:
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
+        """Parse one due contract call from the contract's JSON, collecting its further arguments in `about`."""
         fields = dict(value)
         own = {name: fields.pop(name, None) for name in ("task", "round", "kind", "attempt")}
         return cls(function=fields.pop("function"), when=fields.pop("when"), about=fields, **own)
@@ -125,11 +126,11 @@ class TaskStatus(Answer):
 
     @property
     def ending(self) -> bool:
-        """Whether the task ends with the present round: it is cancelled, or has learnt enough."""
+        """Whether the current round is the task's last, because of a cancellation or early stopping."""
         return self.cancelled or self.head.stopped is not None
 
     def due(self, function: str) -> bool:
-        """Return whether a call of this function is one of the caller's actions for the present round."""
+        """Return whether this organisation is due to call the named contract function in the current round."""
         return any(action.function == function and action.round == self.round.number for action in self.actions)
 
     @property
@@ -147,7 +148,7 @@ class TaskStatus(Answer):
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """How many more calls of each function must come before anybody has something to do.
+        """The number of contract calls that the round needs before its next phase, keyed by the function's name.
 
         A call of any other function may matter at once. Large updates are fetched while the others are still revealed.
         """
@@ -184,5 +185,6 @@ class TaskStatus(Answer):
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
+        """Parse the JSON response of the contract's `tasks:Status` query."""
         cancel = value["cancel"]
         return super().from_json({**value, "cancel_wanted_by": cancel["wanted_by"], "cancelled": cancel["decided"]})

@@ -1,4 +1,4 @@
-"""Refine the differencing check by the versions of the tables with which organisations joined their analyses.
+"""Refine the check for differencing attacks by which version of its data table each organisation used.
 
 Each organisation numbers its tables, and a later version has enough patients that no earlier one had. Sums over
 different versions cannot be subtracted as if they covered the same people. So a repeated analysis may add a new
@@ -32,33 +32,36 @@ class TableVersions:
 
     @classmethod
     def of(cls, records: Iterable[Masking]) -> TableVersions:
-        """Return the versions in the members' join records."""
+        """Collect the version of the data table with which each member joined each masked task."""
         return cls({(record.task, record.participant): record.number for record in records})
 
     def without(self, task: str) -> TableVersions:
-        """Return what was known before anybody joined a task."""
+        """Return a copy that omits the data table versions with which members joined one task."""
         return TableVersions({key: number for key, number in self.numbers.items() if key[0] != task})
 
     def remaining_exposures(self, cases: Iterable[ExposedUpdate], tasks: Sequence[Task]) -> tuple[ExposedUpdate, ...]:
-        """Return the exposures that remain when different table versions count as different data."""
-        sums = self._sums(tasks)
+        """Return the exposed updates that can still be derived if each version of a member's table is separate data."""
+        sums = self._tables_in_each_sum(tasks)
         several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})
         left = []
         for case in cases:
             readers = dict.fromkeys([None, case.to, *several]) if several else [case.to]
             for to in readers:
-                if to != case.member and (not several or _reads(sums, case.member, {to} - {None})):
+                if to != case.member and (not several or _can_isolate_member(sums, case.member, {to} - {None})):
                     left.append(replace(case, to=to))
                     break
         return tuple(left)
 
     def readable(self, three: Collection[str], tasks: Sequence[Task]) -> bool:
-        """Return whether two of three organisations who act together can still read something of the third one."""
-        sums = self._sums(tasks)
-        return any(_reads(sums, member, set(three) - {member}) for member in three)
+        """Return whether any two of three organisations, colluding, can isolate the third's data from masked sums.
 
-    def _sums(self, tasks: Sequence[Task]) -> list[frozenset[_Table]]:
-        """Return whose tables each task adds up."""
+        Each version of an organisation's table counts as separate data.
+        """
+        sums = self._tables_in_each_sum(tasks)
+        return any(_can_isolate_member(sums, member, set(three) - {member}) for member in three)
+
+    def _tables_in_each_sum(self, tasks: Sequence[Task]) -> list[frozenset[_Table]]:
+        """Return the distinct sets of (MSP ID, data table version) that the tasks' masking groups add up."""
         newest: dict[str, int] = {}
         names = {task.id for task in tasks}
         for (name, member), number in self.numbers.items():
@@ -75,8 +78,8 @@ class TableVersions:
         return list(dict.fromkeys(sums))
 
 
-def _reads(sums: Sequence[frozenset[_Table]], member: str, known: Collection[str | None]) -> bool:
-    """Return whether a linear combination of the sums isolates one member, given the tables of those in `known`."""
+def _can_isolate_member(sums: Sequence[frozenset[_Table]], member: str, known: Collection[str | None]) -> bool:
+    """Return whether a linear combination of masked sums isolates a member's data, given that of `known` members."""
     tables = sorted(frozenset[_Table]().union(*sums))
     others = [table for table in tables if table[0] != member and table[0] not in known]
     own = [table for table in tables if table[0] == member]
@@ -84,7 +87,7 @@ def _reads(sums: Sequence[frozenset[_Table]], member: str, known: Collection[str
 
 
 def _rank(sums: Sequence[frozenset[_Table]], tables: Sequence[_Table]) -> int:
-    """Return the rank of the sums as a matrix over these tables, modulo a large prime."""
+    """Return the rank, modulo a large prime, of the 0/1 matrix that says which data tables each masked sum includes."""
     rows, rank = [[int(table in sum_) for table in tables] for sum_ in sums], 0
     for place in range(len(tables)):
         pivot = next((row for row in rows if row[place]), None)

@@ -16,28 +16,32 @@ class TokenCalls(ContractCalls):
         return self._write(Issue, "tokens:Issue", {"request_id": request_id, "to": to, "amount": amount})
 
     def transfer(self, request_id: str, inputs: Iterable[str], to: str, amount: int) -> Transfer:
+        """Pay tokens to another organisation from the caller's unspent entries, whose IDs are `inputs`."""
         fields = {"request_id": request_id, "inputs": list(inputs), "to": to, "amount": amount}
         return self._write(Transfer, "tokens:Transfer", fields)
 
     def approve(self, request_id: str, spender: str, amount: int, *, expected: int) -> Approval:
-        """Let a spender pay `amount` from the caller's entries, instead of the allowance `expected` that it has now."""
+        """Set the number of the caller's tokens that a spender may pay, if its current allowance equals `expected`."""
         fields = {"request_id": request_id, "spender": spender, "expected": expected, "amount": amount}
         return self._write(Approval, "tokens:Approve", fields)
 
     def transfer_from(self, request_id: str, owner: str, inputs: Iterable[str], to: str, amount: int) -> Spending:
-        """Pay from the entries of an owner that has allowed it."""
+        """Pay with another organisation's tokens, within the allowance that it has given the caller."""
         fields = {"request_id": request_id, "owner": owner, "inputs": list(inputs), "to": to, "amount": amount}
         return self._write(Spending, "tokens:TransferFrom", fields)
 
     def allowance(self, owner: str, spender: str) -> int:
+        """Return the number of an owner's tokens that a spender may still pay."""
         return int(decoded(self._evaluate("tokens:Allowance", owner, spender))["amount"])
 
     def balance(self, msp_id: str) -> int:
+        """Return the number of tokens that an organisation owns."""
         return int(decoded(self._evaluate("tokens:BalanceOf", msp_id))["balance"])
 
     def entries(self, msp_id: str) -> tuple[Entry, ...]:
-        """Return the unspent entries, whose ids a transfer names."""
+        """Return an organisation's unspent token entries, which payments use as their inputs."""
         return self._list(Entry.from_json, "tokens:Entries", msp_id)
 
     def supply(self) -> int:
+        """Return the total number of tokens that have been issued."""
         return int(decoded(self._evaluate("tokens:TotalSupply"))["supply"])

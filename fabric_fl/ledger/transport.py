@@ -31,9 +31,13 @@ _OUTAGE_S = 5.0  # a contract that answers no call for so many seconds was unava
 class Contract(Protocol):
     """The interface for submitting and evaluating calls: a channel's contract, or the in-memory one."""
 
-    def submit(self, name: str, /, *args: str) -> bytes: ...
+    def submit(self, name: str, /, *args: str) -> bytes:
+        """Call a contract function in a transaction, and return its result once it is committed."""
+        ...
 
-    def evaluate(self, name: str, /, *args: str) -> bytes: ...
+    def evaluate(self, name: str, /, *args: str) -> bytes:
+        """Call a contract function as a query, without changing the ledger, and return its result."""
+        ...
 
 
 class LedgerRefused(FabricFLError):  # noqa: N818 -- what happened; nothing is wrong with the program
@@ -79,21 +83,27 @@ class ContractCalls:
         self._unanswered_since: float | None = None
 
     def _write(self, kind: type[R], function: str, *args: Any) -> R:
+        """Submit a contract call as a transaction, and parse its result as a record of class `kind`."""
         return parsed(kind.from_json, self._submit(function, *args))
 
     def _read(self, kind: type[R], function: str, *args: Any) -> R:
+        """Query a contract function, and parse its result as a record of class `kind`."""
         return parsed(kind.from_json, self._evaluate(function, *args))
 
     def _list(self, read: Callable[[Any], T], function: str, *args: Any) -> tuple[T, ...]:
+        """Query a contract function that returns a JSON list, and parse each item with `read`."""
         return parsed(lambda items: tuple(read(item) for item in items), self._evaluate(function, *args))
 
     def _evaluate(self, function: str, *args: Any) -> bytes:
-        return self._persist(self._contract.evaluate, function, *map(_argument, args))
+        """Encode the arguments, query a contract function with retries, and return the response's bytes."""
+        return self._call_with_retry(self._contract.evaluate, function, *map(_encode_argument, args))
 
     def _submit(self, function: str, *args: Any) -> bytes:
-        return self._persist(self._contract.submit, function, *map(_argument, args))
+        """Encode the arguments, submit a contract transaction with retries, and return the response's bytes."""
+        return self._call_with_retry(self._contract.submit, function, *map(_encode_argument, args))
 
-    def _persist(self, call: Callable[..., bytes], function: str, *args: str) -> bytes:
+    def _call_with_retry(self, call: Callable[..., bytes], function: str, *args: str) -> bytes:
+        """Call the contract, retrying transient gateway errors with backoff. A rejection raises `LedgerRefused`."""
         backoff: Backoff | None = None
         doubt: Backoff | None = None
         if self._unanswered_since is None:
@@ -102,7 +112,7 @@ class ContractCalls:
             try:
                 answer = call(function, *args)
             except GatewayError as error:
-                refused = _refusal(error)
+                refused = _contract_refusal_in(error)
                 self.has_answered |= refused is not None
                 if refused is not None and DISAGREEMENT not in error.message:
                     self._note_answer()
@@ -122,14 +132,18 @@ class ContractCalls:
                 return answer
 
     def _note_answer(self) -> None:
-        """Record a response. A long wait for it counts as an outage, because retries hide the errors themselves."""
+        """Record that the contract has responded, and that an outage has ended if the response took long.
+
+        The delay is what shows an outage, because retries hide the errors themselves.
+        """
         since, now = self._unanswered_since, time.monotonic()
         self.has_answered, self._unanswered_since = True, None
         if since is not None and now - since >= _OUTAGE_S:
             self.outage_ended = now
 
 
-def _argument(value: Any) -> str:
+def _encode_argument(value: Any) -> str:
+    """Encode a contract call's argument as text: strings unchanged, integers in decimal, the rest as canonical JSON."""
     if isinstance(value, str):
         return value
     if isinstance(value, int):
@@ -141,7 +155,7 @@ def _argument(value: Any) -> str:
 
 
 def _with_plain_integers(value: Any) -> Any:
-    """Return a value in which integers of other types, such as numpy's, are Python's."""
+    """Convert integers of other types, such as NumPy's, to Python's `int` throughout nested lists and mappings."""
     if isinstance(value, Mapping):
         return {name: _with_plain_integers(item) for name, item in value.items()}
     if isinstance(value, list | tuple):
@@ -152,6 +166,7 @@ def _with_plain_integers(value: Any) -> Any:
 
 
 def decoded(data: bytes) -> Any:
+    """Decode the canonical JSON of a contract's response, raising `LedgerFormatError` if it is malformed."""
     try:
         return canonical.decode(data)
     except FLError as error:
@@ -159,6 +174,7 @@ def decoded(data: bytes) -> Any:
 
 
 def parsed(read: Callable[[Any], T], data: bytes) -> T:
+    """Decode a contract's JSON response and convert it with `read`, raising `LedgerFormatError` if either fails."""
     value = decoded(data)
     try:
         return read(value)
@@ -168,7 +184,8 @@ def parsed(read: Callable[[Any], T], data: bytes) -> T:
         raise LedgerFormatError(f"a field of the answer is missing or of another kind: {error}") from error
 
 
-def _refusal(error: GatewayError) -> LedgerRefused | None:
+def _contract_refusal_in(error: GatewayError) -> LedgerRefused | None:
+    """Return the contract's rejection from a gateway error's details as `LedgerRefused`, or None if there is none."""
     for detail in error.details:
         refusal = parse_refusal(detail.message)
         if refusal is not None:
@@ -221,7 +238,7 @@ _SPECIFIC_REMEDIES = {
 
 
 def remedy_of(code: str, message: str = "") -> str:
-    """Return what to do about a refusal."""
+    """Return the advice for a contract's error code, with `fabric-fl` commands in place of contract functions."""
     text = next(
         (remedy for (of, phrase), remedy in _SPECIFIC_REMEDIES.items() if of == code and phrase in message), None
     )

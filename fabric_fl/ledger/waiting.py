@@ -55,7 +55,7 @@ class Standstill(Wait):
 
     @property
     def sentence(self) -> Sentence:
-        """What the task does, as the end of a sentence, without a full stop."""
+        """The text that follows a task's name to say that it waits because too few trainers can be selected."""
         return Sentence("waits, because too few of its trainers can be selected")
 
 
@@ -65,7 +65,7 @@ class Stopped(Standstill):
 
     @property
     def sentence(self) -> Sentence:
-        """What the task does, as the end of a sentence, without a full stop."""
+        """The text that follows a task's name to say that it has stopped, and which needed organisations have left."""
         which = "which has" if len(self.organisations) == 1 else "which have"
         return "has stopped: it cannot continue without " + all_of(self.organisations) + f", {which} left"
 
@@ -86,7 +86,7 @@ class NewPatients(Standstill):
 
     @property
     def sentence(self) -> Sentence:
-        """The end of a sentence that says what the task waits for, then a second sentence without a full stop."""
+        """The text that follows a repeated analysis's name to say how many more organisations need new patients."""
         patients = f"{in_words(self.least)} new patients"
         have = "has" if len(self.renewed) == 1 else "have"
         known = all_of(self.renewed) + f" {have} {patients}" if self.renewed else f"nobody has {patients} yet"
@@ -95,7 +95,7 @@ class NewPatients(Standstill):
 
 
 def waits(status: TaskStatus) -> tuple[Wait, ...]:
-    """Return what the round waits for; nothing where the task is over."""
+    """Return the step and the organisations that a task's current round is waiting for, or () if there are none."""
     round_ = status.round
     if status.finished or round_.final:
         return ()
@@ -110,10 +110,10 @@ def waits(status: TaskStatus) -> tuple[Wait, ...]:
     if status.exchange is not None and status.exchange.missing:
         return (Wait("exchange", status.exchange.missing),)
     if round_.status == OPEN:
-        return _wait("update", round_.selected, status.submitted)
-    revealing = _wait("reveal", round_.included or round_.set or (), status.reveals)
+        return _wait_for_missing("update", round_.selected, status.submitted)
+    revealing = _wait_for_missing("reveal", round_.included or round_.set or (), status.reveals)
     attested = {attestation.organisation for attestation in current_attestations(round_, status.attestations)}
-    return revealing or _wait("result", round_.validators, attested)
+    return revealing or _wait_for_missing("result", round_.validators, attested)
 
 
 def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:
@@ -149,14 +149,14 @@ def who_left(ledger: FLLedger) -> frozenset[str]:
 
 
 def missing(status: TaskStatus) -> tuple[str, ...]:
-    """Return the trainers that have not joined, or that have not submitted if the task requires no joining."""
+    """Return the trainers that have not joined a task or, if it needs no joining, not submitted in this round."""
     if status.finished or status.task.joined:
         return status.absent
     return tuple(trainer for trainer in status.round.selected if trainer not in status.submitted)
 
 
 def declined(ledger: RecordCalls, status: TaskStatus) -> tuple[str, ...]:
-    """Return the missing trainers that have declined the task."""
+    """Return the trainers that a task is still waiting for, but that have declined to take part."""
     absent = missing(status)
     if not absent:
         return ()
@@ -167,6 +167,7 @@ def declined(ledger: RecordCalls, status: TaskStatus) -> tuple[str, ...]:
     return tuple(participant for participant in absent if participant in said)
 
 
-def _wait(what: str, wanted: tuple[str, ...], done: Container[str]) -> tuple[Wait, ...]:
+def _wait_for_missing(what: str, wanted: tuple[str, ...], done: Container[str]) -> tuple[Wait, ...]:
+    """Return a tuple with a `Wait` for the organisations that have not done a round's step yet, or () if all have."""
     missing = tuple(sorted(organisation for organisation in wanted if organisation not in done))
     return (Wait(what, missing),) if missing else ()

@@ -1,4 +1,4 @@
-"""An organisation's payments. The wallet chooses the token entries, and names a request if the caller does not."""
+"""An organisation's token payments, with automatic choice of the unspent entries and the request ID."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Wallet:
         )
 
     def transfer_from(self, owner: str, to: str, tokens: int, request_id: str | None = None) -> Spending:
-        """Pay with the tokens of an owner that has allowed it."""
+        """Pay with another organisation's tokens, within the allowance that it has given this one."""
         return self._pay(
             Spending,
             request_id,
@@ -53,14 +53,14 @@ class Wallet:
         *,
         version: int | None = None,
     ) -> Order:
-        """Order units of a provider's service, and lock what they cost.
+        """Order units of a provider's service, and hold the tokens that they cost in escrow.
 
         With the `version` of a price list, the order is rejected if the provider has published another one since.
         Without it, the present price applies.
         """
         listed = self.ledger.prices(provider)
         if version is None:
-            earlier = self._earlier(Order, request_id)
+            earlier = self._earlier_request_record(Order, request_id)
             version = earlier["version"] if earlier else listed.version
         return self._pay(
             Order,
@@ -72,7 +72,7 @@ class Wallet:
         )
 
     def offer(self, tokens: int, price: int, currency: str, terms: str = "", request_id: str | None = None) -> Offer:
-        """Offer tokens for a price in the currency's smallest unit, and lock them."""
+        """Offer tokens for sale at a price in the currency's smallest unit, and hold them in escrow."""
         return self._pay(
             Offer,
             request_id,
@@ -82,8 +82,8 @@ class Wallet:
             ),
         )
 
-    def _earlier(self, kind: type[Record], request_id: str | None) -> dict[str, Any] | None:
-        """Return the record that an earlier request of this name has left."""
+    def _earlier_request_record(self, kind: type[Record], request_id: str | None) -> dict[str, Any] | None:
+        """Return the ledger record of an earlier payment with this request ID, or None if there is none."""
         if request_id is None:
             return None
         try:
@@ -101,11 +101,11 @@ class Wallet:
         pay: Callable[[str, tuple[str, ...]], T],
         owner: str | None = None,
     ) -> T:
-        """Return what `pay` returns for the request's name and entries that cover the tokens.
+        """Choose unspent token entries that cover an amount, and call `pay` with the request ID and their IDs.
 
-        A repetition names the same entries again.
+        A repeated request uses the entries of the first one, so that it pays only once.
         """
-        _require_whole(tokens)
+        _require_integer_token_amount(tokens)
         name, owner = uuid.uuid4().hex if request_id is None else request_id, owner or self.msp_id
 
         def covered(entries: tuple[str, ...]) -> T:
@@ -113,19 +113,19 @@ class Wallet:
                 raise LedgerRefused("FL-TOKEN-FUNDS", f"{owner} has no tokens, and {tokens} are needed")
             return pay(name, entries)
 
-        earlier = self._earlier(kind, request_id)
+        earlier = self._earlier_request_record(kind, request_id)
         if earlier is None:
             try:
                 return pay_from(self.ledger, owner, tokens, covered)
             except LedgerRefused:
                 # The same request may have been committed meanwhile, as after a double click.
-                earlier = self._earlier(kind, request_id)
+                earlier = self._earlier_request_record(kind, request_id)
                 if earlier is None:
                     raise
         return pay(name, tuple(earlier["inputs"]))
 
 
-def _require_whole(tokens: object) -> None:
+def _require_integer_token_amount(tokens: object) -> None:
     if not isinstance(tokens, Integral):
         message = f"{tokens!r} is not a whole number of tokens"
         raise LedgerRefused("FL-ARGUMENT-INVALID", message, remedy="Give an integer: tokens cannot be divided.")

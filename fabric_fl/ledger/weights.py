@@ -25,7 +25,7 @@ class Weights:
         self._found: dict[str, int] = {}
 
     def of(self, round_: Round) -> tuple[Mapping[str, int], ...]:
-        """Return the weight of each member by group; nothing for a plain round."""
+        """Return one mapping from member to aggregation weight for each of a round's masking groups; () if unmasked."""
         if round_.groups is None:
             return ()
         if not self._found:

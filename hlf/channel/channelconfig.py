@@ -80,7 +80,7 @@ class ChannelConfig:
 
     @classmethod
     def from_block(cls, block: common_pb2.Block) -> ChannelConfig:
-        """Read a configuration block.
+        """Parse a channel's MSPs, policies and orderer settings from a configuration block.
 
         Raises:
             InvalidChannelConfig: It is not a configuration, or incomplete.
@@ -98,12 +98,12 @@ class ChannelConfig:
 
     @classmethod
     def from_config(cls, channel_id: str, config: configtx_pb2.Config) -> ChannelConfig:
-        """Read a configuration that has been taken out of its block."""
+        """Parse a channel's MSPs, policies and orderer settings from a `Config` protobuf message."""
         root = config.channel_group
         if not {"Application", "Orderer"} <= set(root.groups):
             raise InvalidChannelConfig("the configuration lacks its application's or its orderer's group")
         application, orderer = root.groups["Application"], root.groups["Orderer"]
-        ed25519_keys = "V3_0" in _value(root, "Capabilities", configuration_pb2.Capabilities).capabilities
+        ed25519_keys = "V3_0" in _parse_config_value(root, "Capabilities", configuration_pb2.Capabilities).capabilities
         application_msps, orderer_msps = (
             {name: _read_msp(name, group, ed25519_keys=ed25519_keys) for name, group in part.groups.items()}
             for part in (application, orderer)
@@ -113,11 +113,12 @@ class ChannelConfig:
         addresses = [
             address
             for _, group in sorted(orderer.groups.items())
-            for address in _value(group, "Endpoints", configuration_pb2.OrdererAddresses).addresses
+            for address in _parse_config_value(group, "Endpoints", configuration_pb2.OrdererAddresses).addresses
         ]
         anchors = {
             application_msps[name].msp_id: tuple(
-                (peer.host, peer.port) for peer in _value(group, "AnchorPeers", peer_pb2.AnchorPeers).anchor_peers
+                (peer.host, peer.port)
+                for peer in _parse_config_value(group, "AnchorPeers", peer_pb2.AnchorPeers).anchor_peers
             )
             for name, group in application.groups.items()
         }
@@ -131,18 +132,21 @@ class ChannelConfig:
             orderer_addresses=tuple(addresses),
             consenters=MappingProxyType(_read_consenters(orderer)),
             anchor_peers=MappingProxyType(anchors),
-            batch=_read_batch(orderer),
+            batch=_read_orderer_batch_settings(orderer),
         )
 
     def policy(self, path: str) -> Policy:
-        """Return the policy at a path, absolute or relative to the application. A missing policy rejects everyone."""
+        """Return the channel policy at a path, or one that rejects everyone if there is none.
+
+        A relative path starts from `/Channel/Application`.
+        """
         absolute = path if path.startswith("/") else f"/Channel/Application/{path}"
         return self.policies.get(absolute, RejectPolicy())
 
     def organization_path(self, msp_id: str) -> str | None:
         """Return the path of a member's configuration group, which uses its name, not its MSP id; None if unknown."""
         for name, group in sorted(self.config.channel_group.groups["Application"].groups.items()):
-            if _msp_config(group).name == msp_id:
+            if _parse_fabric_msp_config(group).name == msp_id:
                 return f"/Channel/Application/{name}"
         return None
 
@@ -171,18 +175,20 @@ class ChannelConfig:
         raise InvalidPolicy("the endorsement policy is empty")
 
 
-def _value(group: configtx_pb2.ConfigGroup, key: str, message_type: type[Message]) -> Any:
+def _parse_config_value(group: configtx_pb2.ConfigGroup, key: str, message_type: type[Message]) -> Any:
+    """Parse a named value of a channel configuration group as a protobuf message, which is empty if it is absent."""
     return unmarshal(message_type, group.values[key].value if key in group.values else b"")
 
 
-def _msp_config(group: configtx_pb2.ConfigGroup) -> Any:
-    return unmarshal(msp_config_pb2.FabricMSPConfig, _value(group, "MSP", msp_config_pb2.MSPConfig).config)
+def _parse_fabric_msp_config(group: configtx_pb2.ConfigGroup) -> Any:
+    return unmarshal(msp_config_pb2.FabricMSPConfig, _parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).config)
 
 
 def _read_msp(name: str, group: configtx_pb2.ConfigGroup, *, ed25519_keys: bool) -> MSP:
-    if _value(group, "MSP", msp_config_pb2.MSPConfig).type != 0:
+    """Build an organisation's `MSP` from the certificates in its channel configuration group."""
+    if _parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).type != 0:
         raise InvalidChannelConfig(f"organisation {name}: only X.509 MSPs are supported")
-    config = _msp_config(group)
+    config = _parse_fabric_msp_config(group)
     try:
         return MSP(
             config.name,
@@ -199,7 +205,10 @@ def _read_msp(name: str, group: configtx_pb2.ConfigGroup, *, ed25519_keys: bool)
 
 
 def _read_policies(group: configtx_pb2.ConfigGroup, path: str, into: dict[str, Policy]) -> None:
-    """Read a group's policies into `into`, subgroups first, because implicit meta policies refer to those."""
+    """Collect the policies of a channel configuration group and its subgroups in `into`, by path.
+
+    Subgroups come first, because implicit meta policies refer to their policies.
+    """
     for name, child in group.groups.items():
         _read_policies(child, f"{path}/{name}", into)
     for name, entry in group.policies.items():
@@ -216,7 +225,8 @@ def _read_policies(group: configtx_pb2.ConfigGroup, path: str, into: dict[str, P
 
 
 def _read_consenters(orderer: configtx_pb2.ConfigGroup) -> dict[int, bytes]:
-    consenters = _value(orderer, "Orderers", configuration_pb2.Orderers).consenter_mapping
+    """Return the serialised identity of each SmartBFT orderer in a channel's configuration, by consenter ID."""
+    consenters = _parse_config_value(orderer, "Orderers", configuration_pb2.Orderers).consenter_mapping
     return {
         principal.id: identities_pb2.SerializedIdentity(
             mspid=principal.msp_id, id_bytes=principal.identity
@@ -225,9 +235,9 @@ def _read_consenters(orderer: configtx_pb2.ConfigGroup) -> dict[int, bytes]:
     }
 
 
-def _read_batch(orderer: configtx_pb2.ConfigGroup) -> BatchSettings:
-    size = _value(orderer, "BatchSize", orderer_pb2.BatchSize)
-    timeout = _value(orderer, "BatchTimeout", orderer_pb2.BatchTimeout).timeout
+def _read_orderer_batch_settings(orderer: configtx_pb2.ConfigGroup) -> BatchSettings:
+    size = _parse_config_value(orderer, "BatchSize", orderer_pb2.BatchSize)
+    timeout = _parse_config_value(orderer, "BatchTimeout", orderer_pb2.BatchTimeout).timeout
     return BatchSettings(
         max_message_count=size.max_message_count,
         absolute_max_bytes=size.absolute_max_bytes,
@@ -237,7 +247,7 @@ def _read_batch(orderer: configtx_pb2.ConfigGroup) -> BatchSettings:
 
 
 def _parse_duration(duration: str) -> float:
-    """Read a duration as Go writes it: ``2s``, ``1m30s``, ``250ms``."""
+    """Convert a Go duration such as ``2s``, ``1m30s`` or ``250ms`` to seconds."""
     parts = list(_duration_parts(duration))
     if not parts:
         raise InvalidChannelConfig(f"{duration!r} is not a duration")
@@ -245,6 +255,7 @@ def _parse_duration(duration: str) -> float:
 
 
 def _duration_parts(duration: str) -> Iterator[float]:
+    """Yield the seconds of each part of a Go duration, such as 60 and 30 for ``1m30s``."""
     position = 0
     while position < len(duration):
         match = _DURATION.match(duration, position)

@@ -17,15 +17,15 @@ from fabric_protos.common import configtx_pb2
 def compute_update(
     channel: str, before: configtx_pb2.Config, after: configtx_pb2.Config
 ) -> configtx_pb2.ConfigUpdate | None:
-    """Return the update that turns `before` into `after`, or None if they are the same."""
-    read, written, changed = _compare(before.channel_group, after.channel_group)
+    """Return the channel configuration update that turns `before` into `after`, or None if they are the same."""
+    read, written, changed = _diff_config_group(before.channel_group, after.channel_group)
     return configtx_pb2.ConfigUpdate(channel_id=channel, read_set=read, write_set=written) if changed else None
 
 
-def _compare(
+def _diff_config_group(
     before: configtx_pb2.ConfigGroup, after: configtx_pb2.ConfigGroup
 ) -> tuple[configtx_pb2.ConfigGroup, configtx_pb2.ConfigGroup, bool]:
-    """Return a group's read set and write set, and whether anything in it changed.
+    """Compare two versions of a channel configuration group, and return (read set, write set, whether it changed).
 
     A group's own version changes when an element is added or removed, or its mod_policy changes. All unchanged elements
     are then listed with their current versions.
@@ -46,11 +46,11 @@ def _compare(
             element.version = old[name].version + 1 if name in old else 0
     for name in sorted(after.groups):
         if name not in before.groups:
-            _, added, _ = _compare(configtx_pb2.ConfigGroup(), after.groups[name])
+            _, added, _ = _diff_config_group(configtx_pb2.ConfigGroup(), after.groups[name])
             added.version, added.mod_policy = 0, after.groups[name].mod_policy
             written.groups[name].CopyFrom(added)
             continue
-        inner_read, inner_written, inner_changed = _compare(before.groups[name], after.groups[name])
+        inner_read, inner_written, inner_changed = _diff_config_group(before.groups[name], after.groups[name])
         if inner_changed:
             changed = True
             read.groups[name].CopyFrom(inner_read)
@@ -66,6 +66,7 @@ def _compare(
 
 
 def _without_version(element: Any) -> Any:
+    """Return a copy of a channel configuration value or policy with version 0, to compare content only."""
     copy = type(element)()
     copy.CopyFrom(element)
     copy.version = 0
@@ -73,4 +74,5 @@ def _without_version(element: Any) -> Any:
 
 
 def _element_names(group: configtx_pb2.ConfigGroup) -> tuple[frozenset[str], ...]:
+    """Return the names of a channel configuration group's values, policies and subgroups, as three sets."""
     return frozenset(group.values), frozenset(group.policies), frozenset(group.groups)

@@ -37,7 +37,7 @@ class _Key(NamedTuple):
 
     @property
     def group(self) -> str:
-        """The group relative to which the element's modification policy is named."""
+        """The path of the configuration group in which this element's relative `mod_policy` is looked up."""
         return "/" + "/".join(self.path if self.kind == _GROUP else self.path[:-1])
 
 
@@ -95,19 +95,22 @@ def apply_update(
     update = unmarshal(configtx_pb2.ConfigUpdate, signed.config_update)
     if update.channel_id != current.channel_id:
         raise ConfigUpdateRefused(f"the update is one of channel {update.channel_id}")
-    signers = signatures.valid_identities(_signed_data(signed))
-    elements = _updated(current, update, signers)
-    return configtx_pb2.Config(sequence=current.config.sequence + 1, channel_group=_group(elements, _ROOT))
+    signers = signatures.valid_identities(_config_update_signatures(signed))
+    elements = _authorise_and_merge_update(current, update, signers)
+    return configtx_pb2.Config(sequence=current.config.sequence + 1, channel_group=_unflatten_group(elements, _ROOT))
 
 
-def _signed_data(signed: configtx_pb2.ConfigUpdateEnvelope) -> Iterator[SignedData]:
+def _config_update_signatures(signed: configtx_pb2.ConfigUpdateEnvelope) -> Iterator[SignedData]:
+    """Yield the signed bytes, signer and signature for each signature on a channel configuration update."""
     for signature in signed.signatures:
         creator = unmarshal(common_pb2.SignatureHeader, signature.signature_header).creator
         yield SignedData(signature.signature_header + signed.config_update, creator, signature.signature)
 
 
-def _updated(current: ChannelConfig, update: configtx_pb2.ConfigUpdate, signers: list[Identity]) -> _Elements:
-    """Return all elements after an update.
+def _authorise_and_merge_update(
+    current: ChannelConfig, update: configtx_pb2.ConfigUpdate, signers: list[Identity]
+) -> _Elements:
+    """Check a channel configuration update's versions and signers, and return all elements with it applied.
 
     Raises:
         ConfigUpdateRefused: It builds on other versions, or a changed element's policy is not satisfied.
@@ -139,6 +142,7 @@ def _updated(current: ChannelConfig, update: configtx_pb2.ConfigUpdate, signers:
 
 
 def _flatten(group: configtx_pb2.ConfigGroup, path: tuple[str, ...]) -> Iterator[tuple[_Key, _Element]]:
+    """Yield (key, element) for a channel configuration group and all groups, values and policies below it."""
     yield _Key(_GROUP, path), group
     for name, child in group.groups.items():
         yield from _flatten(child, (*path, name))
@@ -148,14 +152,14 @@ def _flatten(group: configtx_pb2.ConfigGroup, path: tuple[str, ...]) -> Iterator
         yield _Key(_POLICY, (*path, name)), policy
 
 
-def _group(elements: _Elements, path: tuple[str, ...]) -> configtx_pb2.ConfigGroup:
-    """Rebuild a group from the children that it lists."""
+def _unflatten_group(elements: _Elements, path: tuple[str, ...]) -> configtx_pb2.ConfigGroup:
+    """Rebuild the nested channel configuration group at a path from a flat mapping of elements."""
     try:
         own = elements[_Key(_GROUP, path)]
         # Old Fabric versions wrote elements without a mod_policy, and Fabric fills it in with every update.
         group = configtx_pb2.ConfigGroup(version=own.version, mod_policy=own.mod_policy or _ADMINS)
         for name in own.groups:
-            group.groups[name].CopyFrom(_group(elements, (*path, name)))
+            group.groups[name].CopyFrom(_unflatten_group(elements, (*path, name)))
         for kind, names, into in ((_VALUE, own.values, group.values), (_POLICY, own.policies, group.policies)):
             for name in names:
                 into[name].CopyFrom(elements[_Key(kind, (*path, name))])

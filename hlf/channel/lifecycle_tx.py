@@ -45,20 +45,25 @@ GetState = Callable[[str], bytes | None]
 
 
 def metadata_key(table: str, name: str) -> str:
+    """Return the `_lifecycle` state key that holds the type and field names of a stored structure."""
     return f"{table}/metadata/{name}"
 
 
 def field_key(table: str, name: str, field: str) -> str:
+    """Return the `_lifecycle` state key that holds one field of a stored structure."""
     return f"{table}/fields/{name}/{field}"
 
 
 def sequence_key(name: str) -> str:
-    """Return the key that every endorsement reads, so that a new definition makes earlier endorsements invalid."""
+    """Return the `_lifecycle` state key of a chaincode definition's sequence number.
+
+    Every endorsement reads this key, so that a new definition makes earlier endorsements invalid.
+    """
     return field_key(NAMESPACES, name, "Sequence")
 
 
 def implicit_collection(msp_id: str) -> str:
-    """Return the collection that an organisation's approvals are written to."""
+    """Return the name of an organisation's implicit private data collection, which holds its chaincode approvals."""
     return _IMPLICIT_COLLECTION + msp_id
 
 
@@ -76,7 +81,7 @@ def policy_reference(path: str) -> bytes:
 def state_entries(
     table: str, name: str, datatype: str, fields: Mapping[str, int | str | bytes], get_state: GetState | None = None
 ) -> list[tuple[str, bytes]]:
-    """Return the writes that store a structure in the state, omitting keys that already have the right value.
+    """Return the `_lifecycle` keys and values that store a structure, omitting those that are already up to date.
 
     Args:
         table: ``namespaces`` or ``chaincode-sources``.
@@ -87,19 +92,20 @@ def state_entries(
     """
     current = get_state or (lambda _: None)
     metadata = db_pb2.StateMetadata(datatype=datatype, fields=list(fields)).SerializeToString()
-    entries = {field_key(table, name, field): _state_data(value) for field, value in fields.items()}
+    entries = {field_key(table, name, field): _encode_state_data(value) for field, value in fields.items()}
     entries[metadata_key(table, name)] = metadata
     return [(key, value) for key, value in entries.items() if current(key) != value]
 
 
-def _state_data(value: int | str | bytes) -> bytes:
+def _encode_state_data(value: int | str | bytes) -> bytes:
+    """Serialise an integer, string or bytes as the `StateData` message in which `_lifecycle` stores a field."""
     kind = {int: "Int64", str: "String", bytes: "Bytes"}[type(value)]
     data: bytes = db_pb2.StateData(**{kind: value}).SerializeToString()
     return data
 
 
 def read_fields(get_state: GetState, table: str, name: str, datatype: str) -> dict[str, Any] | None:
-    """Return a structure's fields by name; None if there is none of that type.
+    """Read a stored structure's fields from `_lifecycle` state, by name. None if it is missing or of another type.
 
     Raises:
         MalformedMessage: The stored values cannot be parsed.
@@ -156,7 +162,7 @@ class ChaincodeDefinition:
 
     @classmethod
     def of_parameters(cls, name: str, sequence: int, fields: Mapping[str, Any]) -> ChaincodeDefinition:
-        """Build a definition from fields as `parameters` returns them.
+        """Build a chaincode definition from its name, its sequence number and its serialised approved fields.
 
         Raises:
             MalformedMessage: They cannot be read.
@@ -181,6 +187,7 @@ class ChaincodeDefinition:
 
     @property
     def collection_config(self) -> collection_pb2.CollectionConfigPackage:
+        """The parsed configuration of the chaincode's private data collections."""
         return unmarshal(collection_pb2.CollectionConfigPackage, self.collections)
 
 

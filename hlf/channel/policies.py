@@ -36,7 +36,9 @@ class InvalidPolicy(ValueError):  # noqa: N818 -- what it is
 class Policy(Protocol):
     """The interface of a policy, which a set of identities may satisfy."""
 
-    def evaluate(self, identities: Sequence[Identity], msps: MSPManager) -> bool: ...
+    def evaluate(self, identities: Sequence[Identity], msps: MSPManager) -> bool:
+        """Return whether these signers, whose signatures are already verified, satisfy the policy."""
+        ...
 
 
 @dataclass(frozen=True)
@@ -99,6 +101,7 @@ class ImplicitMetaPolicy:
             raise InvalidPolicy(f"implicit meta policies know ANY, ALL and MAJORITY, not {self.rule}")
 
     def evaluate(self, identities: Sequence[Identity], msps: MSPManager) -> bool:
+        """Return whether the signers satisfy enough of the sub-policies: any, all or a majority."""
         needed = _THRESHOLDS[self.rule](len(self.sub_policies))
         satisfied = (policy for policy in self.sub_policies if policy.evaluate(identities, msps))
         return len(list(islice(satisfied, needed))) == needed  # stops as soon as enough are satisfied
@@ -109,11 +112,12 @@ class RejectPolicy:
     """A policy that nothing satisfies, used in place of a missing one."""
 
     def evaluate(self, identities: Sequence[Identity], msps: MSPManager) -> bool:
+        """Return False, whoever has signed."""
         return False
 
 
 def implicit_meta(rule: str) -> policies_pb2.ImplicitMetaPolicy:
-    """Read ``MAJORITY Admins`` and the like.
+    """Parse text such as ``MAJORITY Admins`` into an `ImplicitMetaPolicy` protobuf message.
 
     Raises:
         InvalidPolicy: It is not a policy.
@@ -130,7 +134,10 @@ _Gate = Callable[[Sequence[Identity], MSPManager, frozenset[int]], frozenset[int
 
 
 def _compile_rule(rule: policies_pb2.SignaturePolicy, principals: Sequence[_Principal]) -> _Gate:
-    """Compile a rule to a function, because a policy is parsed once but evaluated several times per transaction."""
+    """Compile a signature policy's n-out-of rule to a function that matches signers against it.
+
+    A policy is parsed once, but evaluated several times per transaction.
+    """
     if rule.WhichOneof("Type") == "signed_by":
         principal = principals[rule.signed_by]
 
@@ -156,6 +163,7 @@ def _compile_rule(rule: policies_pb2.SignaturePolicy, principals: Sequence[_Prin
 
 
 def _compile_principal(principal: msp_principal_pb2.MSPPrincipal) -> _Principal:
+    """Return a function that tests whether an identity matches a policy's principal, such as `Org1MSP.peer`."""
     if principal.principal_classification == msp_principal_pb2.MSPPrincipal.ROLE:
         with suppress(MalformedMessage):
             role = unmarshal(msp_principal_pb2.MSPRole, principal.principal)
@@ -173,10 +181,10 @@ def satisfies_principal(identity: Identity, principal: msp_principal_pb2.MSPPrin
             role = unmarshal(msp_principal_pb2.MSPRole, data)
             return role.role in _ROLE_NAMES and msps.satisfies(identity, role.msp_identifier, _ROLE_NAMES[role.role])
         if kind == kinds.ORGANIZATION_UNIT:
-            return _is_in_unit(identity, unmarshal(msp_principal_pb2.OrganizationUnit, data), msps)
+            return _is_in_organizational_unit(identity, unmarshal(msp_principal_pb2.OrganizationUnit, data), msps)
         if kind == kinds.IDENTITY:
             named = msps.deserialize(data)
-            return named.msp_id == identity.msp_id and _tbs(named) == _tbs(identity)
+            return named.msp_id == identity.msp_id and _tbs_certificate_bytes(named) == _tbs_certificate_bytes(identity)
         if kind == kinds.COMBINED:
             combined = unmarshal(msp_principal_pb2.CombinedPrincipal, data).principals
             return bool(combined) and all(satisfies_principal(identity, each, msps) for each in combined)
@@ -185,11 +193,12 @@ def satisfies_principal(identity: Identity, principal: msp_principal_pb2.MSPPrin
     return False
 
 
-def _tbs(identity: Identity) -> bytes:
+def _tbs_certificate_bytes(identity: Identity) -> bytes:
+    """Return the to-be-signed part of an identity's X.509 certificate, which excludes the CA's signature."""
     return identity.certificate.tbs_certificate_bytes
 
 
-def _is_in_unit(identity: Identity, unit: msp_principal_pb2.OrganizationUnit, msps: MSPManager) -> bool:
+def _is_in_organizational_unit(identity: Identity, unit: msp_principal_pb2.OrganizationUnit, msps: MSPManager) -> bool:
     if identity.msp_id != unit.msp_identifier:
         return False
     msp = msps[identity.msp_id]
@@ -201,6 +210,7 @@ def _is_in_unit(identity: Identity, unit: msp_principal_pb2.OrganizationUnit, ms
 
 
 def _check_rule(rule: policies_pb2.SignaturePolicy, principals: int) -> None:
+    """Raise `InvalidPolicy` if a signature policy has an empty rule or refers to a principal that it lacks."""
     kind = rule.WhichOneof("Type")
     if kind == "signed_by":
         if not 0 <= rule.signed_by < principals:

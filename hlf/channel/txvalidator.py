@@ -82,7 +82,7 @@ class TxValidator:
         self._policy = functools.lru_cache(_CACHED_POLICIES)(config.endorsement_policy)
 
     def validate(self, block: common_pb2.Block) -> list[int]:
-        """Return a validation code for every transaction. MVCC conflicts are checked later, at commit."""
+        """Return a validation code for each transaction in a block. MVCC conflicts are checked later, at commit."""
         codes: list[int] = []
         seen = set()
         changed: set[_Key] = set()
@@ -101,7 +101,9 @@ class TxValidator:
     def validate_transaction(
         self, envelope: bytes, snapshot: Snapshot, changed: set[_Key] | None = None
     ) -> tuple[int, str]:
-        """Return the validation code and, if there is one, the transaction's id.
+        """Check one transaction's format, signature and endorsements, and return its validation code and ID.
+
+        The ID is "" if the transaction is invalid.
 
         Args:
             envelope: The transaction.
@@ -109,15 +111,16 @@ class TxValidator:
             changed: Keys whose key-level endorsement policy was set earlier in the block. This transaction's are added.
         """
         try:
-            return VALID, self._check(envelope, snapshot, set() if changed is None else changed)
+            return VALID, self._check_transaction(envelope, snapshot, set() if changed is None else changed)
         except _Invalid as invalid:
             return invalid.code, ""
 
-    def _check(self, data: bytes, snapshot: Snapshot, changed: set[_Key]) -> str:
-        envelope = _parse(common_pb2.Envelope, data, transaction_pb2.INVALID_OTHER_REASON)
-        payload = _parse(common_pb2.Payload, envelope.payload, transaction_pb2.BAD_PAYLOAD)
-        channel_header, signature_header = _headers(payload)
-        self._check_creator(channel_header, signature_header, envelope)
+    def _check_transaction(self, data: bytes, snapshot: Snapshot, changed: set[_Key]) -> str:
+        """Check a transaction's format, signature, uniqueness and endorsements. Return its ID, or raise `_Invalid`."""
+        envelope = _parse_or_invalidate(common_pb2.Envelope, data, transaction_pb2.INVALID_OTHER_REASON)
+        payload = _parse_or_invalidate(common_pb2.Payload, envelope.payload, transaction_pb2.BAD_PAYLOAD)
+        channel_header, signature_header = _parse_and_check_headers(payload)
+        self._check_creator_signature(channel_header, signature_header, envelope)
         if channel_header.type == common_pb2.CONFIG:
             # Configuration blocks do not pass through this validator; configvalidator.py checks them.
             raise _Invalid(transaction_pb2.INVALID_CONFIG_TRANSACTION)
@@ -125,15 +128,15 @@ class TxValidator:
             raise _Invalid(transaction_pb2.UNSUPPORTED_TX_PAYLOAD)
         if channel_header.tx_id != compute_tx_id(signature_header.nonce, signature_header.creator):
             raise _Invalid(transaction_pb2.BAD_PROPOSAL_TXID)
-        action_payload, response_payload = _endorser_transaction(payload)
+        action_payload, response_payload = _parse_endorser_transaction(payload)
         if self._ledger.tx_exists(channel_header.tx_id):
             raise _Invalid(transaction_pb2.DUPLICATE_TXID)
-        rwset, chaincode = _chaincode_action(channel_header, action_payload, response_payload)
+        rwset, chaincode = _parse_chaincode_action(channel_header, action_payload, response_payload)
         self._check_endorsements(rwset, chaincode, action_payload.action, snapshot, changed)
         tx_id: str = channel_header.tx_id
         return tx_id
 
-    def _check_creator(
+    def _check_creator_signature(
         self,
         channel_header: common_pb2.ChannelHeader,
         signature_header: common_pb2.SignatureHeader,
@@ -157,14 +160,14 @@ class TxValidator:
         snapshot: Snapshot,
         changed: set[_Key],
     ) -> None:
-        """Check the invoked chaincode and every namespace that is written, each by its own policies."""
+        """Check that a transaction satisfies the endorsement policies of its chaincode and each namespace it writes."""
         parts = {part.namespace: part for part in rwset.namespaces}
         touched = (part for part in rwset.namespaces if part.writes_something or part.writes_metadata)
         written = sorted(part.namespace for part in touched if part.namespace != chaincode)
         endorsers: list[Identity] | None = None
         for namespace in (chaincode, *written):
             try:
-                definition = self._definition(namespace, snapshot)
+                definition = self._chaincode_definition(namespace, snapshot)
             except MalformedMessage:
                 definition = None
             if self._trust_peers and (why := _unsupported_reason(namespace, definition, snapshot)):
@@ -176,23 +179,27 @@ class TxValidator:
                 endorsers = self._signatures.valid_identities(signed_endorsements(action))
             try:
                 part = parts.get(namespace) or NsRWSet(namespace, kv_rwset_pb2.KVRWSet())
-                policies = list(self._policies(definition, part, snapshot, changed))
+                policies = list(self._required_endorsement_policies(definition, part, snapshot, changed))
             except (InvalidPolicy, InvalidIdentity, MalformedMessage):
                 raise _Invalid(transaction_pb2.ENDORSEMENT_POLICY_FAILURE) from None
             if not all(policy.evaluate(endorsers, self._config.msps) for policy in policies):
                 raise _Invalid(transaction_pb2.ENDORSEMENT_POLICY_FAILURE)
             changed.update((namespace, collection, key) for collection, key in part.keys_with_metadata())
 
-    def _definition(self, namespace: str, snapshot: Snapshot) -> lifecycle_tx.ChaincodeDefinition | None:
+    def _chaincode_definition(self, namespace: str, snapshot: Snapshot) -> lifecycle_tx.ChaincodeDefinition | None:
+        """Return the committed definition of a namespace's chaincode, or None. `_lifecycle` has a built-in one."""
         if namespace == lifecycle_tx.NAMESPACE:
             policy = lifecycle_tx.policy_reference(lifecycle_tx.LIFECYCLE_ENDORSEMENT_POLICY)
             return lifecycle_tx.ChaincodeDefinition(namespace, lifecycle_tx.VERSION, validation_parameter=policy)
         return lifecycle_tx.read_definition(lifecycle_tx.state_reader(snapshot), namespace)
 
-    def _policies(
+    def _required_endorsement_policies(
         self, definition: lifecycle_tx.ChaincodeDefinition, part: NsRWSet, snapshot: Snapshot, changed: set[_Key]
     ) -> Iterator[Policy]:
-        """Yield the policies to satisfy: each written key's own, or else its collection's or the chaincode's."""
+        """Yield the endorsement policies for a transaction's writes to one namespace.
+
+        Each written key needs its key-level policy, or else its collection's or the chaincode's.
+        """
         general = set()
         written = part.written_keys()
         for collection, keys in written.items():
@@ -249,31 +256,35 @@ def _unsupported_reason(
     return None
 
 
-def _headers(payload: common_pb2.Payload) -> tuple[common_pb2.ChannelHeader, common_pb2.SignatureHeader]:
+def _parse_and_check_headers(
+    payload: common_pb2.Payload,
+) -> tuple[common_pb2.ChannelHeader, common_pb2.SignatureHeader]:
+    """Return a transaction's channel header and signature header, or raise `_Invalid` if either is malformed."""
     bad = transaction_pb2.BAD_COMMON_HEADER
-    channel_header = _parse(common_pb2.ChannelHeader, payload.header.channel_header, bad)
-    signature_header = _parse(common_pb2.SignatureHeader, payload.header.signature_header, bad)
-    if channel_header.type not in _TYPES or channel_header.epoch != 0 or not _is_complete(signature_header):
+    channel_header = _parse_or_invalidate(common_pb2.ChannelHeader, payload.header.channel_header, bad)
+    signature_header = _parse_or_invalidate(common_pb2.SignatureHeader, payload.header.signature_header, bad)
+    if channel_header.type not in _TYPES or channel_header.epoch != 0 or not _has_nonce_and_creator(signature_header):
         raise _Invalid(bad)
     return channel_header, signature_header
 
 
-def _is_complete(header: common_pb2.SignatureHeader) -> bool:
+def _has_nonce_and_creator(header: common_pb2.SignatureHeader) -> bool:
     return bool(header.nonce and header.creator)
 
 
-def _endorser_transaction(
+def _parse_endorser_transaction(
     payload: common_pb2.Payload,
 ) -> tuple[transaction_pb2.ChaincodeActionPayload, proposal_response_pb2.ProposalResponsePayload]:
+    """Return the action and proposal response payloads of a transaction's only action, checking the proposal hash."""
     bad = transaction_pb2.INVALID_ENDORSER_TRANSACTION
-    transaction = _parse(transaction_pb2.Transaction, payload.data, bad)
+    transaction = _parse_or_invalidate(transaction_pb2.Transaction, payload.data, bad)
     if len(transaction.actions) != 1:
         raise _Invalid(bad)
     (action,) = transaction.actions
-    if not _is_complete(_parse(common_pb2.SignatureHeader, action.header, bad)):
+    if not _has_nonce_and_creator(_parse_or_invalidate(common_pb2.SignatureHeader, action.header, bad)):
         raise _Invalid(bad)
-    action_payload = _parse(transaction_pb2.ChaincodeActionPayload, action.payload, bad)
-    response_payload = _parse(
+    action_payload = _parse_or_invalidate(transaction_pb2.ChaincodeActionPayload, action.payload, bad)
+    response_payload = _parse_or_invalidate(
         proposal_response_pb2.ProposalResponsePayload, action_payload.action.proposal_response_payload, bad
     )
     proposal_payload = action_payload.chaincode_proposal_payload
@@ -283,18 +294,20 @@ def _endorser_transaction(
     return action_payload, response_payload
 
 
-def _chaincode_action(
+def _parse_chaincode_action(
     channel_header: common_pb2.ChannelHeader,
     action_payload: transaction_pb2.ChaincodeActionPayload,
     response_payload: proposal_response_pb2.ProposalResponsePayload,
 ) -> tuple[TxRWSet, str]:
-    """Return the read/write set and the chaincode that was invoked."""
-    extension = _parse(
+    """Return a transaction's read/write set and chaincode name, or raise `_Invalid` if its parts are inconsistent."""
+    extension = _parse_or_invalidate(
         proposal_pb2.ChaincodeHeaderExtension, channel_header.extension, transaction_pb2.BAD_HEADER_EXTENSION
     )
     if not action_payload.action.proposal_response_payload or not response_payload.extension:
         raise _Invalid(transaction_pb2.BAD_RESPONSE_PAYLOAD)
-    action = _parse(proposal_pb2.ChaincodeAction, response_payload.extension, transaction_pb2.BAD_RESPONSE_PAYLOAD)
+    action = _parse_or_invalidate(
+        proposal_pb2.ChaincodeAction, response_payload.extension, transaction_pb2.BAD_RESPONSE_PAYLOAD
+    )
     try:
         rwset = TxRWSet.parse(action.results)
     except RWSetError:
@@ -305,7 +318,9 @@ def _chaincode_action(
     if not chaincode or action.chaincode_id.name != chaincode or not action.chaincode_id.version:
         raise _Invalid(transaction_pb2.INVALID_CHAINCODE)
     if action.events:
-        event = _parse(chaincode_event_pb2.ChaincodeEvent, action.events, transaction_pb2.INVALID_OTHER_REASON)
+        event = _parse_or_invalidate(
+            chaincode_event_pb2.ChaincodeEvent, action.events, transaction_pb2.INVALID_OTHER_REASON
+        )
         if event.chaincode_id != chaincode:
             raise _Invalid(transaction_pb2.INVALID_OTHER_REASON)
     if len({part.namespace for part in rwset.namespaces}) != len(rwset.namespaces):
@@ -314,7 +329,7 @@ def _chaincode_action(
 
 
 def signed_endorsements(action: transaction_pb2.ChaincodeEndorsedAction) -> Iterator[SignedData]:
-    """Yield what each endorser of a transaction has signed."""
+    """Yield the signed bytes, endorser and signature of each endorsement of a transaction."""
     for endorsement in action.endorsements:
         yield SignedData(
             data=action.proposal_response_payload + endorsement.endorser,
@@ -323,7 +338,8 @@ def signed_endorsements(action: transaction_pb2.ChaincodeEndorsedAction) -> Iter
         )
 
 
-def _parse(message_type: type[_Message], data: bytes, code: int) -> _Message:
+def _parse_or_invalidate(message_type: type[_Message], data: bytes, code: int) -> _Message:
+    """Parse a protobuf message, or raise `_Invalid` with this transaction validation code if it is malformed."""
     try:
         return unmarshal(message_type, data)
     except MalformedMessage:

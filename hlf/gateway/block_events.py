@@ -29,6 +29,7 @@ class _DeliverRequest(Signable):
         self._envelope = envelope
 
     def get_bytes(self) -> bytes:
+        """Return the request for blocks as serialised protobuf, for example for offline signing."""
         return bytes(self._envelope.SerializeToString())
 
     def get_events(self) -> EventStream[Any]:
@@ -41,15 +42,15 @@ class _DeliverRequest(Signable):
 
     @abstractmethod
     def open(self) -> Stream:
-        """Send the request and return the running call."""
+        """Sign the request for blocks if necessary, send it to the peer, and return the gRPC response stream."""
 
-    def _message(self) -> bytes:
+    def _bytes_to_sign(self) -> bytes:
         return bytes(self._envelope.payload)
 
-    def _signature(self) -> bytes:
+    def _attached_signature(self) -> bytes:
         return bytes(self._envelope.signature)
 
-    def _set_signature(self, signature: bytes) -> None:
+    def _attach_signature(self, signature: bytes) -> None:
         self._envelope.signature = signature
 
 
@@ -57,7 +58,8 @@ class BlockEventsRequest(_DeliverRequest):
     """A request for full blocks (`common.Block`)."""
 
     def open(self) -> Stream:
-        self._sign()
+        """Sign the request if necessary, send it to the peer, and return the gRPC stream of full blocks."""
+        self._sign_if_unsigned()
         return self._client.deliver(self._envelope)
 
 
@@ -65,7 +67,8 @@ class FilteredBlockEventsRequest(_DeliverRequest):
     """A request for filtered blocks (`protos.FilteredBlock`): transaction ids and codes without contents."""
 
     def open(self) -> Stream:
-        self._sign()
+        """Sign the request if necessary, send it to the peer, and return the gRPC stream of filtered blocks."""
+        self._sign_if_unsigned()
         return self._client.deliver_filtered(self._envelope)
 
 

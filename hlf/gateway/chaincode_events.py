@@ -36,6 +36,7 @@ class ChaincodeEventsRequest(Signable):
         self._request = request
 
     def get_bytes(self) -> bytes:
+        """Return the request for events as serialised protobuf, for example for offline signing."""
         return bytes(self._request.SerializeToString())
 
     def get_events(self) -> EventStream[ChaincodeEvent]:
@@ -47,17 +48,17 @@ class ChaincodeEventsRequest(Signable):
         return EventStream(self._client, self.open, chaincode_events, lambda _: None, resume=False)
 
     def open(self) -> Stream:
-        """Send the request and return the running call."""
-        self._sign()
+        """Sign the request if necessary, send it to the peer, and return the gRPC stream of chaincode events."""
+        self._sign_if_unsigned()
         return self._client.chaincode_events(self._request)
 
-    def _message(self) -> bytes:
+    def _bytes_to_sign(self) -> bytes:
         return bytes(self._request.request)
 
-    def _signature(self) -> bytes:
+    def _attached_signature(self) -> bytes:
         return bytes(self._request.signature)
 
-    def _set_signature(self, signature: bytes) -> None:
+    def _attach_signature(self, signature: bytes) -> None:
         self._request.signature = signature
 
 
@@ -76,7 +77,7 @@ def chaincode_events_request(
 
 
 def chaincode_events(response: Any) -> Iterator[ChaincodeEvent]:
-    """Yield the events of one block."""
+    """Yield a `ChaincodeEvent` for each event in the gateway's response for one block."""
     for event in response.events:
         yield ChaincodeEvent(
             block_number=response.block_number,

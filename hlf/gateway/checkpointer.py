@@ -18,10 +18,14 @@ class Checkpoint(Protocol):
     """A position in the chain: the block to read next and, within it, the last transaction that was handled."""
 
     @property
-    def block_number(self) -> int | None: ...
+    def block_number(self) -> int | None:
+        """The number of the block at which an event listener resumes, or None if no position is recorded."""
+        ...
 
     @property
-    def transaction_id(self) -> str | None: ...
+    def transaction_id(self) -> str | None:
+        """The ID of the last transaction that was handled in the current block, or None if there is none."""
+        ...
 
 
 class CheckpointError(FabricError):
@@ -40,25 +44,27 @@ class InMemoryCheckpointer:
 
     @property
     def block_number(self) -> int | None:
+        """The number of the block at which an event listener resumes, or None if no position is recorded."""
         return self._block_number
 
     @property
     def transaction_id(self) -> str | None:
+        """The ID of the last transaction that was handled in the current block, or None if there is none."""
         return self._transaction_id
 
     def checkpoint_block(self, block_number: int) -> None:
         """Record that the whole block was handled."""
-        self._record(block_number + 1, None)
+        self._save_position(block_number + 1, None)
 
     def checkpoint_transaction(self, block_number: int, transaction_id: str) -> None:
         """Record that a block was handled up to and including this transaction."""
-        self._record(block_number, transaction_id)
+        self._save_position(block_number, transaction_id)
 
     def checkpoint_chaincode_event(self, event: ChaincodeEvent) -> None:
         """Record that everything up to and including this event was handled."""
         self.checkpoint_transaction(event.block_number, event.transaction_id)
 
-    def _record(self, block_number: int, transaction_id: str | None) -> None:
+    def _save_position(self, block_number: int, transaction_id: str | None) -> None:
         self._block_number, self._transaction_id = block_number, transaction_id
 
     def __repr__(self) -> str:
@@ -79,16 +85,17 @@ class FileCheckpointer(InMemoryCheckpointer):
             text = self._path.read_text(encoding="utf-8")
         except FileNotFoundError:
             return
-        self._block_number, self._transaction_id = _decode(text, self._path)
+        self._block_number, self._transaction_id = _parse_checkpoint_file(text, self._path)
 
-    def _record(self, block_number: int, transaction_id: str | None) -> None:
+    def _save_position(self, block_number: int, transaction_id: str | None) -> None:
         # The same two fields as the official clients write, so that one may take over from the other.
         state = {"blockNumber": str(block_number)} | ({"transactionId": transaction_id} if transaction_id else {})
         write_atomically(self._path, json.dumps(state), durable=True)
-        super()._record(block_number, transaction_id)
+        super()._save_position(block_number, transaction_id)
 
 
-def _decode(text: str, path: Path) -> tuple[int | None, str | None]:
+def _parse_checkpoint_file(text: str, path: Path) -> tuple[int | None, str | None]:
+    """Return the block number and transaction ID from a checkpoint file's JSON text."""
     try:
         state = json.loads(text)
         block_number = state.get("blockNumber")

@@ -31,11 +31,12 @@ class Status:
 
     @property
     def successful(self) -> bool:
+        """Whether the transaction was committed as valid."""
         return bool(self.code == transaction_pb2.VALID)
 
     @property
     def name(self) -> str:
-        """Fabric's name of the code, such as MVCC_READ_CONFLICT."""
+        """Fabric's name for the transaction's validation code, such as MVCC_READ_CONFLICT."""
         value = transaction_pb2.TxValidationCode.DESCRIPTOR.values_by_number.get(self.code)
         return str(self.code) if value is None else str(value.name)
 
@@ -50,6 +51,7 @@ class Commit(Signable):
         self.transaction_id: str = gateway_pb2.CommitStatusRequest.FromString(request.request).transaction_id
 
     def get_bytes(self) -> bytes:
+        """Return the commit status request as serialised protobuf, for example for offline signing."""
         return bytes(self._request.SerializeToString())
 
     def status(self, *, timeout: float | None = None) -> Status:
@@ -61,7 +63,7 @@ class Commit(Signable):
         Raises:
             CommitStatusError: The status could not be obtained. Retry with the error's `commit`.
         """
-        self._sign()
+        self._sign_if_unsigned()
         try:
             response = self._client.commit_status(self._request, self.transaction_id, timeout)
         except CommitStatusError as error:
@@ -69,13 +71,13 @@ class Commit(Signable):
             raise
         return Status(self.transaction_id, response.result, response.block_number)
 
-    def _message(self) -> bytes:
+    def _bytes_to_sign(self) -> bytes:
         return bytes(self._request.request)
 
-    def _signature(self) -> bytes:
+    def _attached_signature(self) -> bytes:
         return bytes(self._request.signature)
 
-    def _set_signature(self, signature: bytes) -> None:
+    def _attach_signature(self, signature: bytes) -> None:
         self._request.signature = signature
 
     def __repr__(self) -> str:
@@ -97,6 +99,7 @@ class SubmittedTransaction(Commit):
 
     @property
     def result(self) -> bytes:
+        """The value that the chaincode function returned when the transaction was endorsed."""
         return self.transaction.result
 
 

@@ -69,7 +69,7 @@ def connect(
     if not isinstance(profile, ConnectionProfile):
         profile = ConnectionProfile.load(profile)
     _ = profile.peer  # raises the fitting error if the profile has no peer
-    with _open(profile.peers, identity or profile.identity, sign, timeouts) as gateway:
+    with _open_gateway(profile.peers, identity or profile.identity, sign, timeouts) as gateway:
         yield gateway
 
 
@@ -87,17 +87,18 @@ def connect_from_environment(
     """
     try:
         identity = SigningIdentity.from_msp_dir(
-            _variable(environ, "CORE_PEER_MSPCONFIGPATH"), _variable(environ, "CORE_PEER_LOCALMSPID")
+            _require_env_variable(environ, "CORE_PEER_MSPCONFIGPATH"),
+            _require_env_variable(environ, "CORE_PEER_LOCALMSPID"),
         )
         roots = client = None
-        if _flag(environ, "CORE_PEER_TLS_ENABLED"):
-            roots = _file(environ, "CORE_PEER_TLS_ROOTCERT_FILE")
+        if _env_flag_is_true(environ, "CORE_PEER_TLS_ENABLED"):
+            roots = _read_pem_named_by_variable(environ, "CORE_PEER_TLS_ROOTCERT_FILE")
             client = _client_certificate(environ)
     except (InvalidIdentity, OSError) as error:
         raise ProfileError(f"CORE_PEER_*: {error}") from error
-    address = _variable(environ, "CORE_PEER_ADDRESS")
+    address = _require_env_variable(environ, "CORE_PEER_ADDRESS")
     endpoint = Endpoint(address, address, roots, environ.get("CORE_PEER_TLS_SERVERHOSTOVERRIDE") or None, client)
-    with _open([endpoint], identity, sign, timeouts) as gateway:
+    with _open_gateway([endpoint], identity, sign, timeouts) as gateway:
         yield gateway
 
 
@@ -123,12 +124,13 @@ def open_channel(endpoint: Endpoint, *, attempt_ms: int = _ATTEMPT_MS) -> grpc.C
 
 
 @contextmanager
-def _open(
+def _open_gateway(
     endpoints: Sequence[Endpoint],
     identity: SigningIdentity | Identity,
     sign: Sign | None,
     timeouts: Timeouts | None,
 ) -> Iterator[Gateway]:
+    """Yield a `Gateway` connected to these peers, with failover if there are several, and close it afterwards."""
     with ExitStack() as stack:
         _warn_if_expiring(identity)
         attempt_ms = _ATTEMPT_MS if len(endpoints) == 1 else _FAILOVER_ATTEMPT_MS
@@ -142,30 +144,33 @@ def _open(
 
 
 def _warn_if_expiring(identity: SigningIdentity | Identity) -> None:
-    """Log a warning if the identity's certificate expires within `_EXPIRY_WARNING`."""
+    """Log a warning if the identity's certificate expires within 30 days."""
     certificate = (identity.identity if isinstance(identity, SigningIdentity) else identity).certificate
     left = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
     if left < _EXPIRY_WARNING:
         text = "the certificate of %s at %s ends on %s: enrol the identity again before that day"
-        _log.warning(text, _name(certificate), identity.msp_id, certificate.not_valid_after_utc.date())
+        _log.warning(text, _certificate_subject(certificate), identity.msp_id, certificate.not_valid_after_utc.date())
 
 
-def _name(certificate: x509.Certificate) -> str:
+def _certificate_subject(certificate: x509.Certificate) -> str:
     return certificate.subject.rfc4514_string()
 
 
 def _client_certificate(environ: Mapping[str, str]) -> tuple[bytes, bytes] | None:
+    """Return the mutual TLS certificate and key that the `CORE_PEER_TLS_*` variables name, or None if it is off."""
     names = ("CORE_PEER_TLS_CLIENTCERT_FILE", "CORE_PEER_TLS_CLIENTKEY_FILE")
     required = environ.get("CORE_PEER_TLS_CLIENTAUTHREQUIRED")
-    if not (_flag(environ, "CORE_PEER_TLS_CLIENTAUTHREQUIRED") if required else all(map(environ.get, names))):
+    if not (
+        _env_flag_is_true(environ, "CORE_PEER_TLS_CLIENTAUTHREQUIRED") if required else all(map(environ.get, names))
+    ):
         return None
-    certificate, key = (_file(environ, name) for name in names)
+    certificate, key = (_read_pem_named_by_variable(environ, name) for name in names)
     return certificate, key
 
 
-def _file(environ: Mapping[str, str], name: str) -> bytes:
-    """Return the PEM in the file that a variable names; no message quotes the variable, which may hold a key itself."""
-    value = _variable(environ, name)
+def _read_pem_named_by_variable(environ: Mapping[str, str], name: str) -> bytes:
+    """Read the PEM file that an environment variable names. Errors never quote the value, which could be a key."""
+    value = _require_env_variable(environ, name)
     try:
         return read_pem(Path(value))
     except (OSError, ValueError) as error:
@@ -173,11 +178,11 @@ def _file(environ: Mapping[str, str], name: str) -> bytes:
         raise ProfileError(f"the environment variable {name} names no file that can be read: {reason}") from None
 
 
-def _flag(environ: Mapping[str, str], name: str) -> bool:
+def _env_flag_is_true(environ: Mapping[str, str], name: str) -> bool:
     return environ.get(name, "").lower() in _TRUE
 
 
-def _variable(environ: Mapping[str, str], name: str) -> str:
+def _require_env_variable(environ: Mapping[str, str], name: str) -> str:
     value = environ.get(name)
     if not value:
         raise ProfileError(f"the environment variable {name} is not set", remedy="Source the organisation's env file.")

@@ -47,7 +47,7 @@ class Contract:
         ).evaluate()
 
     def evaluate_locally(self, name: str, *args: str | bytes) -> bytes:
-        """Return the answer of a peer of the gateway's own organisation, and never that of another organisation.
+        """Run a chaincode query on a peer of the gateway's own organisation only, and return its result.
 
         An answer to a query carries no signature, so use this for everything that you trust.
 

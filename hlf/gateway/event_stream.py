@@ -60,7 +60,7 @@ class EventStream(Generic[T]):
         self._delay = FIRST_DELAY
         self._opened_at = time.monotonic()
         client.register(self)
-        self._open()
+        self._reopen_grpc_stream()
 
     def __iter__(self) -> Self:
         return self
@@ -74,11 +74,13 @@ class EventStream(Generic[T]):
             try:
                 self._pending.extend(self._read(next(self._messages)))
             except StopIteration:
-                self._recover(EventsError("the peer ended the stream", grpc_code=grpc.StatusCode.UNAVAILABLE))
+                self._reconnect_or_raise(
+                    EventsError("the peer ended the stream", grpc_code=grpc.StatusCode.UNAVAILABLE)
+                )
             except grpc.RpcError as error:
-                self._recover(from_rpc(error, EventsError))
+                self._reconnect_or_raise(from_rpc(error, EventsError))
             except EventsError as error:
-                self._recover(error)
+                self._reconnect_or_raise(error)
             else:
                 self._failing_since = None
         raise StopIteration
@@ -90,7 +92,8 @@ class EventStream(Generic[T]):
             if self._stream is not None:
                 self._stream.cancel()
 
-    def _open(self) -> None:
+    def _reopen_grpc_stream(self) -> None:
+        """Start the gRPC stream of events, cancelling any previous one, unless this iterator has been closed."""
         with self._lock:
             if not self._closed.is_set():
                 if self._stream is not None:
@@ -99,7 +102,8 @@ class EventStream(Generic[T]):
                 self._messages = iter(self._stream)
                 self._opened_at = time.monotonic()
 
-    def _recover(self, error: EventsError) -> None:
+    def _reconnect_or_raise(self, error: EventsError) -> None:
+        """Reopen a broken event stream after a backoff, or raise the error if it is permanent or lasts too long."""
         if self._closed.is_set():
             return
         now = time.monotonic()
@@ -111,7 +115,7 @@ class EventStream(Generic[T]):
         logger.info("stream of events broken, opening it again in %.1f s: %s", self._delay, error)
         self._closed.wait(self._delay * random.uniform(0.5, 1.0))  # noqa: S311 -- jitter, not security
         self._delay = min(2 * self._delay, LONGEST_DELAY)
-        self._open()
+        self._reopen_grpc_stream()
 
     def __enter__(self) -> Self:
         return self

@@ -33,6 +33,7 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         self._lock = threading.Lock()
 
     def unary_unary(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
+        """Return a callable for a unary RPC that tries each peer in turn while they are unavailable."""
         calls = [channel.unary_unary(method, *args, **kwargs) for channel in self._channels]
 
         def call(request: Any, timeout: float | None = None, **options: Any) -> Any:
@@ -46,7 +47,7 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
                 except grpc.RpcError as error:
                     if error.code() is not grpc.StatusCode.UNAVAILABLE:
                         raise
-                    self._leave(index)
+                    self._switch_to_next_peer(index)
                     if attempt == len(calls) - 1:
                         raise
             raise AssertionError("a loop over at least one channel returns or raises")
@@ -54,39 +55,52 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         return call
 
     def unary_stream(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        return self._stream([channel.unary_stream(method, *args, **kwargs) for channel in self._channels])
+        """Return a callable for a server-streaming RPC on the current peer. An outage moves later calls to the next."""
+        return self._streaming_call_with_failover(
+            [channel.unary_stream(method, *args, **kwargs) for channel in self._channels]
+        )
 
     def stream_unary(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        return self._stream([channel.stream_unary(method, *args, **kwargs) for channel in self._channels])
+        """Return a callable for a client-streaming RPC on the current peer. An outage moves later calls to the next."""
+        return self._streaming_call_with_failover(
+            [channel.stream_unary(method, *args, **kwargs) for channel in self._channels]
+        )
 
     def stream_stream(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        return self._stream([channel.stream_stream(method, *args, **kwargs) for channel in self._channels])
+        """Return a callable for a bidirectional RPC on the current peer. An outage moves later calls to the next."""
+        return self._streaming_call_with_failover(
+            [channel.stream_stream(method, *args, **kwargs) for channel in self._channels]
+        )
 
     def subscribe(self, callback: Callable[[grpc.ChannelConnectivity], None], try_to_connect: bool = False) -> None:
+        """Subscribe a callback to connectivity changes of every peer's gRPC channel."""
         for channel in self._channels:
             channel.subscribe(callback, try_to_connect)
 
     def unsubscribe(self, callback: Callable[[grpc.ChannelConnectivity], None]) -> None:
+        """Unsubscribe a callback from connectivity changes of every peer's gRPC channel."""
         for channel in self._channels:
             channel.unsubscribe(callback)
 
     def close(self) -> None:
-        """Do nothing: the channels belong to the caller."""
+        """Do nothing, because the caller owns the underlying gRPC channels and closes them."""
 
-    def _stream(self, calls: Sequence[Callable[..., Any]]) -> Callable[..., Any]:
+    def _streaming_call_with_failover(self, calls: Sequence[Callable[..., Any]]) -> Callable[..., Any]:
+        """Return a callable for a streaming RPC on the current peer. An outage moves later calls to the next."""
+
         def call(request: Any, **options: Any) -> Any:
             index = self._current
             stream = calls[index](request, **options)
-            stream.add_done_callback(lambda ended: self._ended(index, ended))
+            stream.add_done_callback(lambda ended: self._fail_over_if_unavailable(index, ended))
             return stream
 
         return call
 
-    def _ended(self, index: int, stream: Any) -> None:
+    def _fail_over_if_unavailable(self, index: int, stream: Any) -> None:
         if stream.code() is grpc.StatusCode.UNAVAILABLE:
-            self._leave(index)
+            self._switch_to_next_peer(index)
 
-    def _leave(self, index: int) -> None:
+    def _switch_to_next_peer(self, index: int) -> None:
         with self._lock:
             if self._current == index and len(self._channels) > 1:
                 self._current = (index + 1) % len(self._channels)

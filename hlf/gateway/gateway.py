@@ -51,9 +51,11 @@ class Gateway:
 
     @property
     def identity(self) -> Identity:
+        """The MSP ID and certificate with which this gateway's requests are made."""
         return self._signer.identity
 
     def network(self, channel_name: str) -> Network:
+        """Return the `Network` object that gives access to the named channel's contracts and events."""
         return Network(self._client, self._signer, channel_name)
 
     def new_proposal(self, data: bytes) -> Proposal:
@@ -61,7 +63,7 @@ class Gateway:
         return Proposal(self._client, self._signer, gateway_pb2.ProposedTransaction.FromString(data))
 
     def new_signed_proposal(self, data: bytes, signature: bytes) -> Proposal:
-        """Return the proposal together with the signature over its `get_digest()`."""
+        """Recreate a proposal from its serialised bytes, and attach a signature that was made offline."""
         return self.new_proposal(data).with_signature(signature)
 
     def new_transaction(self, data: bytes) -> Transaction:
@@ -69,29 +71,29 @@ class Gateway:
         return Transaction(self._client, self._signer, gateway_pb2.PreparedTransaction.FromString(data))
 
     def new_signed_transaction(self, data: bytes, signature: bytes) -> Transaction:
-        """Return the transaction together with the signature over its `get_digest()`."""
+        """Recreate an endorsed transaction from its serialised bytes, and attach a signature that was made offline."""
         return self.new_transaction(data).with_signature(signature)
 
     def new_commit(self, data: bytes) -> Commit:
-        """Return the commit that another process serialised with `get_bytes()`."""
+        """Recreate a commit status request from the bytes that its `get_bytes()` returned."""
         return Commit(self._client, self._signer, gateway_pb2.SignedCommitStatusRequest.FromString(data))
 
     def new_signed_commit(self, data: bytes, signature: bytes) -> Commit:
-        """Return the commit together with the signature over its `get_digest()`."""
+        """Recreate a commit status request from its serialised bytes, and attach a signature that was made offline."""
         return self.new_commit(data).with_signature(signature)
 
     def new_signed_chaincode_events_request(self, data: bytes, signature: bytes) -> ChaincodeEventsRequest:
-        """Return a request for chaincode events together with the signature over its `get_digest()`."""
+        """Recreate a request for chaincode events from its bytes, and attach a signature that was made offline."""
         request = gateway_pb2.SignedChaincodeEventsRequest.FromString(data)
         return ChaincodeEventsRequest(self._client, self._signer, request).with_signature(signature)
 
     def new_signed_block_events_request(self, data: bytes, signature: bytes) -> BlockEventsRequest:
-        """Return a request for blocks together with the signature over its `get_digest()`."""
+        """Recreate a request for blocks from its bytes, and attach a signature that was made offline."""
         request = common_pb2.Envelope.FromString(data)
         return BlockEventsRequest(self._client, self._signer, request).with_signature(signature)
 
     def new_signed_filtered_block_events_request(self, data: bytes, signature: bytes) -> FilteredBlockEventsRequest:
-        """Return a request for filtered blocks together with the signature over its `get_digest()`."""
+        """Recreate a request for filtered blocks from its bytes, and attach a signature that was made offline."""
         request = common_pb2.Envelope.FromString(data)
         return FilteredBlockEventsRequest(self._client, self._signer, request).with_signature(signature)
 

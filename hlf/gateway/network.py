@@ -42,6 +42,7 @@ class Network:
         self.name = name
 
     def contract(self, chaincode_name: str) -> Contract:
+        """Return a `Contract` for calling the named chaincode on this channel."""
         return Contract(self._client, self._signer, self.name, chaincode_name)
 
     def commit(self, transaction_id: str) -> Commit:
@@ -62,7 +63,7 @@ class Network:
         self, chaincode_name: str, *, start_block: int | None = None, checkpoint: Checkpoint | None = None
     ) -> EventStream[ChaincodeEvent]:
         """Return the chaincode's events from valid transactions, as they are committed."""
-        position = self._position(start_block, checkpoint)
+        position = self._start_checkpoint(start_block, checkpoint)
         return EventStream(
             self._client,
             lambda: self.new_chaincode_events_request(chaincode_name, checkpoint=position).open(),
@@ -73,46 +74,51 @@ class Network:
 
     def block_events(self, *, start_block: int | None = None, checkpoint: Checkpoint | None = None) -> EventStream[Any]:
         """Return whole blocks (`common.Block`) as they are committed."""
-        return self._blocks(self.new_block_events_request, start_block, checkpoint, lambda block: block.header.number)
+        return self._resumable_block_stream(
+            self.new_block_events_request, start_block, checkpoint, lambda block: block.header.number
+        )
 
     def filtered_block_events(
         self, *, start_block: int | None = None, checkpoint: Checkpoint | None = None
     ) -> EventStream[Any]:
         """Return filtered blocks (`protos.FilteredBlock`) as they are committed."""
-        return self._blocks(self.new_filtered_block_events_request, start_block, checkpoint, lambda block: block.number)
+        return self._resumable_block_stream(
+            self.new_filtered_block_events_request, start_block, checkpoint, lambda block: block.number
+        )
 
     def new_chaincode_events_request(
         self, chaincode_name: str, *, start_block: int | None = None, checkpoint: Checkpoint | None = None
     ) -> ChaincodeEventsRequest:
-        """Return the request without sending it, for callers that sign it elsewhere."""
+        """Build a request for a chaincode's events without sending it, for callers that sign it offline."""
         after = None if checkpoint is None else checkpoint.transaction_id
         request = chaincode_events_request(
-            self.name, chaincode_name, self._signer.creator, _seek(start_block, checkpoint), after
+            self.name, chaincode_name, self._signer.creator, _seek_position(start_block, checkpoint), after
         )
         return ChaincodeEventsRequest(self._client, self._signer, request)
 
     def new_block_events_request(
         self, *, start_block: int | None = None, checkpoint: Checkpoint | None = None
     ) -> BlockEventsRequest:
-        """Return the request without sending it, for callers that sign it elsewhere."""
-        envelope = block_events_envelope(self.name, self._signer, _seek(start_block, checkpoint))
+        """Build a request for a stream of full blocks without sending it, for callers that sign it offline."""
+        envelope = block_events_envelope(self.name, self._signer, _seek_position(start_block, checkpoint))
         return BlockEventsRequest(self._client, self._signer, envelope)
 
     def new_filtered_block_events_request(
         self, *, start_block: int | None = None, checkpoint: Checkpoint | None = None
     ) -> FilteredBlockEventsRequest:
-        """Return the request without sending it, for callers that sign it elsewhere."""
-        envelope = block_events_envelope(self.name, self._signer, _seek(start_block, checkpoint))
+        """Build a request for a stream of filtered blocks without sending it, for callers that sign it offline."""
+        envelope = block_events_envelope(self.name, self._signer, _seek_position(start_block, checkpoint))
         return FilteredBlockEventsRequest(self._client, self._signer, envelope)
 
-    def _blocks(
+    def _resumable_block_stream(
         self,
         request: Callable[..., BlockEventsRequest | FilteredBlockEventsRequest],
         start_block: int | None,
         checkpoint: Checkpoint | None,
         number: Callable[[Any], int],
     ) -> EventStream[Any]:
-        position = self._position(start_block, checkpoint)
+        """Return a stream of blocks that reconnects after a failure, and resumes after the last block returned."""
+        position = self._start_checkpoint(start_block, checkpoint)
         return EventStream(
             self._client,
             lambda: request(checkpoint=position).open(),
@@ -121,8 +127,11 @@ class Network:
             resume=True,
         )
 
-    def _position(self, start_block: int | None, checkpoint: Checkpoint | None) -> InMemoryCheckpointer:
-        """Return the start position as a block number, because "next block" would change after a reconnect."""
+    def _start_checkpoint(self, start_block: int | None, checkpoint: Checkpoint | None) -> InMemoryCheckpointer:
+        """Return a checkpointer at an event stream's start: the given checkpoint or block, or else the next block.
+
+        The next block is fixed as a number, because its meaning would change after a reconnect.
+        """
         block = start_block if checkpoint is None or checkpoint.block_number is None else checkpoint.block_number
         after = None if checkpoint is None else checkpoint.transaction_id
         return InMemoryCheckpointer(self.height() if block is None else block, after)
@@ -131,6 +140,7 @@ class Network:
         return f"Network({self.name!r})"
 
 
-def _seek(start_block: int | None, checkpoint: Checkpoint | None) -> ab_pb2.SeekPosition:
+def _seek_position(start_block: int | None, checkpoint: Checkpoint | None) -> ab_pb2.SeekPosition:
+    """Return the `SeekPosition` at which events start: the checkpoint's block, `start_block`, or the next commit."""
     block = start_block if checkpoint is None or checkpoint.block_number is None else checkpoint.block_number
     return protoutil.seek_next_commit() if block is None else protoutil.seek_specified(block)

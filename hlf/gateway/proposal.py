@@ -21,18 +21,20 @@ class Proposal(Signable):
 
     @property
     def transaction_id(self) -> str:
+        """The ID of the transaction that this proposal starts."""
         return str(self._proposed.transaction_id)
 
     def get_bytes(self) -> bytes:
+        """Return the proposal as serialised protobuf, for example for offline signing."""
         return bytes(self._proposed.SerializeToString())
 
     def evaluate(self, *, timeout: float | None = None) -> bytes:
-        """Have one peer execute the call and return its answer; the ledger stays as it is.
+        """Run the proposed chaincode call as a query on one peer, and return its result without changing the ledger.
 
         Raises:
             EvaluateError: No peer answered, or the chaincode returned an error.
         """
-        self._sign()
+        self._sign_if_unsigned()
         request = gateway_pb2.EvaluateRequest(
             transaction_id=self.transaction_id,
             channel_id=self._channel_name,
@@ -42,12 +44,12 @@ class Proposal(Signable):
         return bytes(self._client.evaluate(request, timeout).result.payload)
 
     def endorse(self, *, timeout: float | None = None) -> Transaction:
-        """Have as many organisations execute and sign the call as its endorsement policy asks for.
+        """Collect the endorsements that the chaincode's policy requires, and return the transaction to submit.
 
         Raises:
             EndorseError: Too few organisations endorsed, their results differ, or the chaincode returned an error.
         """
-        self._sign()
+        self._sign_if_unsigned()
         request = gateway_pb2.EndorseRequest(
             transaction_id=self.transaction_id,
             channel_id=self._channel_name,
@@ -60,13 +62,13 @@ class Proposal(Signable):
         )
         return Transaction(self._client, self._signer, prepared)
 
-    def _message(self) -> bytes:
+    def _bytes_to_sign(self) -> bytes:
         return bytes(self._proposed.proposal.proposal_bytes)
 
-    def _signature(self) -> bytes:
+    def _attached_signature(self) -> bytes:
         return bytes(self._proposed.proposal.signature)
 
-    def _set_signature(self, signature: bytes) -> None:
+    def _attach_signature(self, signature: bytes) -> None:
         self._proposed.proposal.signature = signature
 
     def __repr__(self) -> str:

@@ -133,7 +133,7 @@ class RetryingContract:
         self.height = 0
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
-        """Return the answer of a peer of the gateway's organisation, even if that means failing while it is down.
+        """Run a chaincode query on a peer of the gateway's own organisation, and fail rather than ask another's.
 
         An organisation that has not installed the chaincode has to rely on the others, and is warned once. That never
         happens after one of its own peers has answered.
@@ -143,22 +143,23 @@ class RetryingContract:
         except EvaluateError as error:
             if self._runs_locally or not error.lacks_local_chaincode:
                 raise
-            return self._evaluate_elsewhere(error, name, *args)
+            return self._evaluate_on_other_organisations(error, name, *args)
         self._runs_locally = True
         return answer
 
-    def _evaluate_elsewhere(self, local_error: EvaluateError, name: str, *args: str) -> bytes:
+    def _evaluate_on_other_organisations(self, local_error: EvaluateError, name: str, *args: str) -> bytes:
+        """Run a query on another organisation's peer, with a warning, because no local peer has the chaincode."""
         try:
             answer = self._contract.evaluate(name, *args)
         except EvaluateError as error:
             if _NO_PEERS in error.message:
                 raise local_error from None
-            self._warn()  # A refusal is an answer too.
+            self._warn_once_of_unverified_reads()  # A refusal is an answer too.
             raise
-        self._warn()
+        self._warn_once_of_unverified_reads()
         return answer
 
-    def _warn(self) -> None:
+    def _warn_once_of_unverified_reads(self) -> None:
         if not self._has_warned:
             self._has_warned = True
             _log.warning(
@@ -242,7 +243,7 @@ def is_outage(error: GatewayError) -> bool:
 
 
 def _is_final(error: GatewayError) -> bool:
-    """Return whether an error is final: by its class, by its status, or because the chaincode rejected the call."""
+    """Return whether a gateway error rules out repeating the call, as when the chaincode has rejected it."""
     if not isinstance(error, EndorseError | EvaluateError) or error.refuses_caller or error.misconfigured:
         return True
     if DISAGREEMENT in error.message or any(text in error.message for text in _TRANSIENT_MESSAGES):

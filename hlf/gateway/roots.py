@@ -44,22 +44,23 @@ class ChannelRoots:
         """
         if self._configs:
             try:
-                self._msp(identity.msp_id).chain(identity)
+                self._majority_msp(identity.msp_id).chain(identity)
             except (InvalidIdentity, FabricError):
                 pass  # the channel may have another configuration by now
             else:
                 return
-        self._ask()
-        self._msp(identity.msp_id).chain(identity)
+        self._fetch_channel_configs()
+        self._majority_msp(identity.msp_id).chain(identity)
 
-    def _ask(self) -> None:
+    def _fetch_channel_configs(self) -> None:
+        """Fetch the channel's configuration from a peer of each organisation, in parallel, and cache the answers."""
         organisations = {msp_id: peers for msp_id, peers in self._profile.organisations.items() if peers}
         with ThreadPoolExecutor(_MAX_PARALLEL_QUERIES) as pool:
-            answers = pool.map(self._config, organisations.values())
+            answers = pool.map(self._first_channel_config, organisations.values())
             by_organisation = dict(zip(organisations, answers, strict=True))
         self._configs = {msp_id: config for msp_id, config in by_organisation.items() if config is not None}
 
-    def _config(self, peers: tuple[Endpoint, ...]) -> ChannelConfig | None:
+    def _first_channel_config(self, peers: tuple[Endpoint, ...]) -> ChannelConfig | None:
         """Return the channel configuration from the first of these peers that supplies one, or None."""
         for peer in peers:
             try:
@@ -73,8 +74,8 @@ class ChannelRoots:
                 continue
         return None
 
-    def _msp(self, msp_id: str) -> MSP:
-        """Return an organisation's MSP, as a majority of the organisations report it."""
+    def _majority_msp(self, msp_id: str) -> MSP:
+        """Return an organisation's MSP with the CA certificates on which most organisations' peers agree, or raise."""
         named: dict[frozenset[bytes], MSP] = {}
         votes: Counter[frozenset[bytes]] = Counter()
         for config in self._configs.values():

@@ -16,11 +16,12 @@ def error_details(error: grpc.RpcError) -> tuple[ErrorDetail, ...]:
     """Return each peer's error detail, in the gateway's order. Empty if the server attached nothing readable."""
     for key, value in error.trailing_metadata() or ():
         if key == METADATA_KEY:
-            return _parse(value)
+            return _parse_error_details(value)
     return ()
 
 
-def _parse(value: bytes) -> tuple[ErrorDetail, ...]:
+def _parse_error_details(value: bytes) -> tuple[ErrorDetail, ...]:
+    """Return the per-peer error details in a serialised `google.rpc.Status`, up to the first malformed one."""
     parsed: list[ErrorDetail] = []
     try:
         for packed in Status.FromString(value).details:

@@ -26,16 +26,18 @@ class Signer:
 
     @property
     def creator(self) -> bytes:
+        """The serialised identity that requests name as their creator."""
         return self.identity.serialize()
 
     def sign_digest(self, digest: bytes) -> bytes:
+        """Sign a SHA-256 digest with the `sign` callback, and return the signature as DER with low S."""
         if self.sign is None:
             raise NotSignedError(f"there is no signature, and {self.identity.msp_id} has no `sign` function here")
         # HSMs do not apply Fabric's low-S rule, so every signature is normalised.
         return self.normalised(self.sign(digest))
 
     def normalised(self, signature: bytes) -> bytes:
-        """Return a signature of this identity as Fabric takes it: DER with low S, whatever device it came from."""
+        """Convert an ECDSA signature from any signer, such as an HSM, to Fabric's format: DER with low S."""
         return signing.to_fabric(signature, self.identity.ecdsa_key.curve)
 
 
@@ -54,23 +56,27 @@ class Signable(ABC):
         """Serialise the request as the official clients do, so that another process can continue with it."""
 
     @abstractmethod
-    def _message(self) -> bytes: ...
+    def _bytes_to_sign(self) -> bytes:
+        """Return the part of the request that its signature covers."""
+        ...
 
     @abstractmethod
-    def _signature(self) -> bytes: ...
+    def _attached_signature(self) -> bytes:
+        """Return the request's signature, or empty bytes if it has not been signed."""
+        ...
 
     @abstractmethod
-    def _set_signature(self, signature: bytes) -> None: ...
+    def _attach_signature(self, signature: bytes) -> None: ...
 
     def get_digest(self) -> bytes:
         """Return the SHA-256 digest that has to be signed."""
-        return hashlib.sha256(self._message()).digest()
+        return hashlib.sha256(self._bytes_to_sign()).digest()
 
     def with_signature(self, signature: bytes) -> Self:
         """Attach a signature that was made elsewhere, and return this request."""
-        self._set_signature(self._signer.normalised(signature))
+        self._attach_signature(self._signer.normalised(signature))
         return self
 
-    def _sign(self) -> None:
-        if not self._signature():
-            self._set_signature(self._signer.sign_digest(self.get_digest()))
+    def _sign_if_unsigned(self) -> None:
+        if not self._attached_signature():
+            self._attach_signature(self._signer.sign_digest(self.get_digest()))

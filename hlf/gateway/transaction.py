@@ -28,6 +28,7 @@ class Transaction(Signable):
         return str(self._prepared.transaction_id)
 
     def get_bytes(self) -> bytes:
+        """Return the endorsed transaction as serialised protobuf, for example for offline signing."""
         return bytes(self._prepared.SerializeToString())
 
     def submit(self, *, timeout: float | None = None) -> SubmittedTransaction:
@@ -36,7 +37,7 @@ class Transaction(Signable):
         Raises:
             SubmitError: The orderer may or may not have received it. Submit the error's `transaction` again.
         """
-        self._sign()
+        self._sign_if_unsigned()
         request = gateway_pb2.SubmitRequest(
             transaction_id=self.transaction_id,
             channel_id=self._channel_name,
@@ -50,13 +51,13 @@ class Transaction(Signable):
         status_request = commit_status_request(self._channel_name, self.transaction_id, self._signer.creator)
         return SubmittedTransaction(self._client, self._signer, status_request, self)
 
-    def _message(self) -> bytes:
+    def _bytes_to_sign(self) -> bytes:
         return bytes(self._prepared.envelope.payload)
 
-    def _signature(self) -> bytes:
+    def _attached_signature(self) -> bytes:
         return bytes(self._prepared.envelope.signature)
 
-    def _set_signature(self, signature: bytes) -> None:
+    def _attach_signature(self, signature: bytes) -> None:
         self._prepared.envelope.signature = signature
 
     def __repr__(self) -> str:

@@ -37,30 +37,36 @@ class BlockStore:
         self._connection = connection
 
     def height(self) -> int:
+        """Return the number of stored blocks."""
         (last,) = self._connection.execute("SELECT max(number) FROM blocks").fetchone()
         return 0 if last is None else int(last) + 1
 
     def add(self, number: int, header_hash: bytes, data: bytes) -> None:
+        """Insert a serialised block under its number and header hash."""
         self._connection.execute("INSERT INTO blocks VALUES (?, ?, ?)", (number, header_hash, data))
 
     def index(self, statuses: Iterable[TxStatus]) -> None:
+        """Add each transaction's ID, position in the chain and validation code to the transaction index."""
         rows = [(each.tx_id, each.block, each.index, each.code) for each in statuses]
         self._connection.executemany("INSERT INTO transactions VALUES (?, ?, ?, ?)", rows)
 
     def data(self, number: int) -> bytes | None:
+        """Return the serialised block with this number, or None if there is none."""
         row = self._connection.execute("SELECT data FROM blocks WHERE number=?", (number,)).fetchone()
         return row[0] if row else None
 
     def header_hash(self, number: int) -> bytes | None:
+        """Return the header hash of the block with this number, or None if there is none."""
         row = self._connection.execute("SELECT header_hash FROM blocks WHERE number=?", (number,)).fetchone()
         return row[0] if row else None
 
     def number_of(self, header_hash: bytes) -> int | None:
+        """Return the number of the block with this header hash, or None if there is none."""
         row = self._connection.execute("SELECT number FROM blocks WHERE header_hash=?", (header_hash,)).fetchone()
         return row[0] if row else None
 
     def status(self, tx_id: str) -> TxStatus | None:
-        """Return the first occurrence: a resubmitted transaction changes nothing."""
+        """Return the position and validation code of the first transaction with this ID, or None if there is none."""
         row = self._connection.execute(_FIRST, (tx_id,)).fetchone()
         return TxStatus(tx_id, *row) if row else None
 

@@ -14,12 +14,15 @@ from hlf.ledger.statedb import UpdateBatch
 
 
 def commit_hash(flags: bytes, updates: UpdateBatch, previous: bytes) -> bytes:
-    """Return the hash of a block from its flags, its updates and the block before's hash (empty at block 1)."""
+    """Return a block's commit hash: SHA-256 of its validation flags, state updates and the previous commit hash.
+
+    The previous hash is empty for block 1.
+    """
     return hashlib.sha256(varint(len(flags)) + flags + update_bytes(updates) + previous).digest()
 
 
 def update_bytes(updates: UpdateBatch) -> bytes:
-    """Return the updates as Fabric's ``Updates`` message, which has no published bindings.
+    """Encode a block's state updates as Fabric's ``Updates`` protobuf message, which has no published bindings.
 
     A namespace's or collection's name is encoded only in its first update.
     """
@@ -28,12 +31,12 @@ def update_bytes(updates: UpdateBatch) -> bytes:
     for namespace, collection, key, update in updates.sorted():
         write = b"".join(
             (
-                _unless_empty(1, namespace.encode() if namespace != last[0] else b""),
-                _unless_empty(2, collection.encode() if (namespace, collection) != last else b""),
-                _unless_empty(3, key),
+                _protobuf_field_unless_empty(1, namespace.encode() if namespace != last[0] else b""),
+                _protobuf_field_unless_empty(2, collection.encode() if (namespace, collection) != last else b""),
+                _protobuf_field_unless_empty(3, key),
                 b"\x20\x01" if update.value is None else b"",  # field 4, a varint: true
-                _unless_empty(5, update.value or b""),
-                _unless_empty(6, update.version.to_bytes()),
+                _protobuf_field_unless_empty(5, update.value or b""),
+                _protobuf_field_unless_empty(6, update.version.to_bytes()),
             )
         )
         encoded += field(1, write)
@@ -41,12 +44,12 @@ def update_bytes(updates: UpdateBatch) -> bytes:
     return bytes(encoded)
 
 
-def _unless_empty(number: int, content: bytes) -> bytes:
+def _protobuf_field_unless_empty(number: int, content: bytes) -> bytes:
     return field(number, content) if content else b""
 
 
 def varint(number: int) -> bytes:
-    """Encode an unsigned number, seven bits a byte, the lowest first."""
+    """Encode an unsigned integer as a protobuf varint: seven bits per byte, the lowest first."""
     encoded = bytearray()
     while number > 0x7F:
         encoded.append(number & 0x7F | 0x80)
@@ -56,5 +59,5 @@ def varint(number: int) -> bytes:
 
 
 def field(number: int, content: bytes) -> bytes:
-    """Encode a length-delimited field: bytes, text or a message."""
+    """Encode bytes as a length-delimited protobuf field with this field number."""
     return varint(number << 3 | 2) + varint(len(content)) + content

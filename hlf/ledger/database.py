@@ -65,7 +65,7 @@ class Database:
         self.in_memory = directory is None
         self._directory = _memory_directory() if directory is None else directory
         self._directory.mkdir(parents=True, exist_ok=True)
-        self._lock_file = _lock(self._directory)
+        self._lock_file = _lock_ledger_directory(self._directory)
         self._path = self._directory / "ledger.sqlite3"
         self._readers: list[sqlite3.Connection] = []
         self._readers_lock = threading.Lock()
@@ -74,9 +74,9 @@ class Database:
         with contextlib.ExitStack() as opened:  # closes everything again if opening fails
             opened.enter_context(self._lock_file)
             try:
-                self.writer = self._connect()
+                self.writer = self._open_sqlite_connection()
                 opened.callback(self.writer.close)
-                self._prepare()
+                self._create_or_check_schema()
             except sqlite3.DatabaseError as error:
                 raise LedgerCorrupt(f"{self._path} is not a ledger of this program: {error}") from error
             opened.pop_all()
@@ -96,7 +96,7 @@ class Database:
 
     @contextlib.contextmanager
     def reader(self) -> Iterator[sqlite3.Connection]:
-        """Lend a connection for a query or two outside any snapshot."""
+        """Yield a read-only SQLite connection from the pool, for short queries that need no consistent snapshot."""
         connection = self.acquire_reader()
         try:
             yield connection
@@ -104,17 +104,18 @@ class Database:
             self.release_reader(connection)
 
     def acquire_reader(self) -> sqlite3.Connection:
+        """Take a read-only SQLite connection from the pool, or open a new one. Return it with `release_reader`."""
         with self._readers_lock:
             if self._closed:
                 raise sqlite3.ProgrammingError("the ledger is closed")
             if self._readers:
                 return self._readers.pop()
-        connection = self._connect()
+        connection = self._open_sqlite_connection()
         connection.execute("PRAGMA query_only=ON")
         return connection
 
     def release_reader(self, connection: sqlite3.Connection) -> None:
-        """Take a connection back, and with it any snapshot that it still held."""
+        """Return a read-only SQLite connection to the pool, ending any transaction that it still has open."""
         if connection.in_transaction:
             connection.execute("ROLLBACK")
         with self._readers_lock:
@@ -124,14 +125,17 @@ class Database:
         connection.close()
 
     def get_meta(self, name: str) -> str | int | bytes | None:
+        """Return a value from the ledger database's metadata table, or None if it is not set."""
         row = self.writer.execute("SELECT value FROM meta WHERE name=?", (name,)).fetchone()
         return row[0] if row else None
 
     def set_meta(self, name: str, value: str | int | bytes) -> None:
+        """Store a value in the ledger database's metadata table, in a separate transaction."""
         with self.transaction() as writer:
             writer.execute("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, value))
 
     def close(self) -> None:
+        """Close the SQLite connections and release the directory's lock. An in-memory ledger's files are deleted."""
         with self._readers_lock:
             if self._closed:
                 return
@@ -145,7 +149,7 @@ class Database:
         if self.in_memory:
             shutil.rmtree(self._directory, ignore_errors=True)
 
-    def _connect(self) -> sqlite3.Connection:
+    def _open_sqlite_connection(self) -> sqlite3.Connection:
         # Connections move between threads, but the pool and the write lock ensure one thread at a time.
         connection = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False, timeout=30)
         try:
@@ -155,7 +159,7 @@ class Database:
             raise
         return connection
 
-    def _prepare(self) -> None:
+    def _create_or_check_schema(self) -> None:
         self.writer.execute("PRAGMA journal_mode=WAL")
         version = self.writer.execute("PRAGMA user_version").fetchone()[0]
         if version == 0:
@@ -164,7 +168,8 @@ class Database:
             raise LedgerCorrupt(f"{self._path} has schema {version}; this program knows {_SCHEMA_VERSION}")
 
 
-def _lock(directory: Path) -> IO[bytes]:
+def _lock_ledger_directory(directory: Path) -> IO[bytes]:
+    """Lock a ledger's directory and return the open lock file, or raise `LedgerInUse` if it is already locked."""
     # The kernel lets go of the lock however the process ends.
     lock_file = (directory / "lock").open("wb")
     try:
@@ -176,6 +181,7 @@ def _lock(directory: Path) -> IO[bytes]:
 
 
 def _memory_directory() -> Path:
+    """Create a temporary directory for an in-memory ledger, in `/dev/shm` if that has enough free space."""
     temporary = Path(tempfile.gettempdir())
     if portability.is_posix():
         for parent in {_SHARED_MEMORY, temporary}:
@@ -185,11 +191,11 @@ def _memory_directory() -> Path:
 
 
 def _remove_abandoned(parent: Path) -> None:
-    """Free the memory of ledgers whose process was killed: those whose lock nobody holds."""
+    """Delete the temporary directories of in-memory ledgers that killed processes have left behind."""
     for directory in parent.glob(f"{_PREFIX}*"):
         try:
             if time.time() - directory.stat().st_mtime > _ABANDONED_AFTER_S:
-                _lock(directory).close()
+                _lock_ledger_directory(directory).close()
                 shutil.rmtree(directory, ignore_errors=True)
         except (LedgerInUse, OSError):
             continue  # in use, or another user's

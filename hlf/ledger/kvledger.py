@@ -55,6 +55,7 @@ class CommittedBlock:
 
     @property
     def number(self) -> int:
+        """The block's number in the chain."""
         number: int = self.block.header.number
         return number
 
@@ -75,7 +76,7 @@ class KVLedger:
 
     @classmethod
     def open(cls, directory: Path | None, channel_id: str) -> KVLedger:
-        """Open or make a ledger; verify its chain unless it was closed properly.
+        """Open or create a channel's ledger, verifying its hash chain if it was not closed properly.
 
         Args:
             directory: The ledger's directory. None keeps the ledger in memory.
@@ -88,13 +89,14 @@ class KVLedger:
         database = Database(directory)
         try:
             ledger = cls(database, channel_id)
-            ledger._begin()
+            ledger._check_and_mark_open()
         except BaseException:
             database.close()
             raise
         return ledger
 
-    def _begin(self) -> None:
+    def _check_and_mark_open(self) -> None:
+        """Check that the stored ledger is this channel's, verify its chain after a crash, and mark it as open."""
         stored = self._database.get_meta("channel")
         if stored is None:
             self._database.set_meta("channel", self.channel_id)
@@ -113,7 +115,7 @@ class KVLedger:
 
     @property
     def height(self) -> int:
-        """How many blocks there are."""
+        """The number of committed blocks."""
         return self._height
 
     @property
@@ -122,7 +124,7 @@ class KVLedger:
         return self._tip_hash
 
     def snapshot(self) -> Snapshot:
-        """Return the ledger as of now; close it soon."""
+        """Return a consistent read-only view of the ledger's current state. The caller must close it promptly."""
         return Snapshot(self._database)
 
     def new_simulator(self, tx_id: str) -> TxSimulator:
@@ -130,10 +132,12 @@ class KVLedger:
         return TxSimulator(self.snapshot(), tx_id)
 
     def block_bytes(self, number: int) -> bytes | None:
+        """Return the serialised block with this number, or None if there is none."""
         with self._database.reader() as connection:
             return BlockStore(connection).data(number)
 
     def block(self, number: int) -> common_pb2.Block | None:
+        """Return the parsed block with this number, or None if there is none."""
         data = self.block_bytes(number)
         return common_pb2.Block.FromString(data) if data is not None else None
 
@@ -152,6 +156,7 @@ class KVLedger:
         return last_config_index(tip) if tip is not None else 0
 
     def last_config_block(self) -> common_pb2.Block | None:
+        """Return the channel's newest configuration block, or None if the ledger is empty."""
         return self.block(self.last_config())
 
     def tx_status(self, tx_id: str) -> TxStatus | None:
@@ -163,6 +168,7 @@ class KVLedger:
         return self.tx_status(tx_id) is not None
 
     def transaction(self, tx_id: str) -> transaction_pb2.ProcessedTransaction | None:
+        """Return the envelope and validation code of the transaction with this ID, or None if there is none."""
         status = self.tx_status(tx_id)
         block = self.block(status.block) if status is not None else None
         if status is None or block is None:
@@ -171,6 +177,7 @@ class KVLedger:
         return transaction_pb2.ProcessedTransaction(transactionEnvelope=envelope, validationCode=status.code)
 
     def chain_info(self) -> ledger_pb2.BlockchainInfo:
+        """Return the ledger's height and the hashes of its last two blocks, as a `BlockchainInfo` message."""
         with self._database.reader() as connection:
             blocks = BlockStore(connection)
             height = blocks.height()
@@ -193,7 +200,7 @@ class KVLedger:
             InvalidBlock: It does not continue the chain.
             sqlite3.Error: It could not be written; nothing has changed.
         """
-        self._check_next(block, codes)
+        self._check_block_extends_chain(block, codes)
         batch = prepare_batch(block, codes, self._state)
         flags = bytes(status.code for status in batch.statuses)
         block.metadata.metadata[TRANSACTIONS_FILTER] = flags
@@ -205,8 +212,8 @@ class KVLedger:
         header_hash = block_header_hash(block.header)
         with self._database.transaction():
             self._blocks.add(block.header.number, header_hash, data)
-            self._store(batch)
-            self._store_private(block.header.number, batch)
+            self._write_index_state_and_history(batch)
+            self._commit_private_data(block.header.number, batch)
         self._tip_hash, self._commit_hash = header_hash, digest
         self._height += 1
         return CommittedBlock(block, data, batch.statuses)
@@ -244,7 +251,7 @@ class KVLedger:
                     previous = commit_hash(flags, batch.updates, previous)
                     if previous != _commit_hash_of(block):
                         raise LedgerCorrupt(f"block {number}: its updates do not give its commit hash")
-                self._store(batch)
+                self._write_index_state_and_history(batch)
 
     def state_hash(self) -> bytes:
         """Return one digest of the whole world state."""
@@ -252,6 +259,7 @@ class KVLedger:
             return snapshot.state.hash()
 
     def _stored_blocks(self) -> Iterator[tuple[int, common_pb2.Block]]:
+        """Yield (number, block) for every block from the genesis block on, raising `LedgerCorrupt` at a gap."""
         for number in itertools.count():
             data = self._blocks.data(number)
             if data is None:
@@ -260,7 +268,8 @@ class KVLedger:
                 return
             yield number, common_pb2.Block.FromString(data)
 
-    def _check_next(self, block: common_pb2.Block, codes: Sequence[int]) -> None:
+    def _check_block_extends_chain(self, block: common_pb2.Block, codes: Sequence[int]) -> None:
+        """Raise `InvalidBlock` unless a block has the next number, the right hashes and one code per transaction."""
         header = block.header
         if header.number != self._height:
             raise InvalidBlock(f"block {header.number} came where block {self._height} should")
@@ -271,12 +280,17 @@ class KVLedger:
         if len(codes) != len(block.data.data):
             raise InvalidBlock(f"block {header.number}: {len(codes)} codes for {len(block.data.data)} transactions")
 
-    def _store(self, batch: PreparedBatch) -> None:
+    def _write_index_state_and_history(self, batch: PreparedBatch) -> None:
+        """Write a validated block's effects to the transaction index, the world state and the key history."""
         self._blocks.index(batch.statuses)
         self._state.apply(batch.updates)
         self._history.add(batch.history)
 
-    def _store_private(self, number: int, batch: PreparedBatch) -> None:
+    def _commit_private_data(self, number: int, batch: PreparedBatch) -> None:
+        """Move the private writes of a block's valid transactions from the transient store to the private state.
+
+        Transient data that has waited for too many blocks is deleted.
+        """
         writer = self._database.writer
         for status in batch.statuses:
             rwset = batch.rwsets.get(status.index)
@@ -290,6 +304,7 @@ class KVLedger:
 
 
 def _commit_hash_of(block: common_pb2.Block) -> bytes:
+    """Return the commit hash that is recorded in a block's metadata."""
     metadata = common_pb2.Metadata.FromString(block.metadata.metadata[COMMIT_HASH])
     value: bytes = metadata.value
     return value

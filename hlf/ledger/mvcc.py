@@ -24,7 +24,7 @@ _HASH_OF_NOTHING = hashlib.sha256(b"").digest()
 
 
 def validate(rwset: TxRWSet, state: StateDB, updates: UpdateBatch) -> int:
-    """Return the validation code: VALID, MVCC_READ_CONFLICT or PHANTOM_READ_CONFLICT."""
+    """Check a transaction's reads for conflicts, and return VALID, MVCC_READ_CONFLICT or PHANTOM_READ_CONFLICT."""
     for part in rwset.namespaces:
         if not validate_reads(part.namespace, part.kv.reads, state, updates):
             return int(transaction_pb2.MVCC_READ_CONFLICT)
@@ -86,6 +86,7 @@ def key_level_policy(entries: Iterable[kv_rwset_pb2.KVMetadataEntry]) -> bytes |
 
 
 def _validate_hashed_reads(namespace: str, collection: CollectionRWSet, state: StateDB, updates: UpdateBatch) -> bool:
+    """Return whether every private data key that a transaction read still has the version that it read."""
     for read in collection.hashed.hashed_reads:
         if updates.get(namespace, collection.name, read.key_hash) is not None:
             return False
@@ -97,19 +98,23 @@ def _validate_hashed_reads(namespace: str, collection: CollectionRWSet, state: S
 def _validate_range_query(
     namespace: str, query: kv_rwset_pb2.RangeQueryInfo, state: StateDB, updates: UpdateBatch
 ) -> bool:
+    """Return whether repeating a transaction's range query gives the same keys and versions as it recorded."""
     # An iterator that was not exhausted saw its end key; an exhausted one stopped before it.
     current = _current_range(
         namespace, query.start_key.encode(), query.end_key.encode(), state, updates, not query.itr_exhausted
     )
     if query.HasField("reads_merkle_hashes"):
-        return _same_summary(query.reads_merkle_hashes, current)
+        return _matches_merkle_summary(query.reads_merkle_hashes, current)
     for read in query.raw_reads.kv_reads:
         if next(current, None) != (read.key.encode(), version_of(read)):
             return False
     return next(current, None) is None
 
 
-def _same_summary(expected: kv_rwset_pb2.QueryReadsMerkleSummary, current: Iterator[tuple[bytes, Height]]) -> bool:
+def _matches_merkle_summary(
+    expected: kv_rwset_pb2.QueryReadsMerkleSummary, current: Iterator[tuple[bytes, Height]]
+) -> bool:
+    """Return whether a key range's current keys and versions hash to the Merkle summary that a query recorded."""
     if expected.max_degree < 2:
         return False  # no endorser writes this; there is no such tree
     results = RangeQueryResults(expected.max_degree)
@@ -122,8 +127,8 @@ def _same_summary(expected: kv_rwset_pb2.QueryReadsMerkleSummary, current: Itera
 def _current_range(
     namespace: str, start: bytes, end: bytes, state: StateDB, updates: UpdateBatch, include_end: bool
 ) -> Iterator[tuple[bytes, Height]]:
-    """Yield what the range holds now, as keys and versions in order."""
-    for key, update in _merged(namespace, start, end, state, updates):
+    """Yield the keys and versions of a world state range in order, including the current block's pending writes."""
+    for key, update in _range_with_pending_writes(namespace, start, end, state, updates):
         if update.value is not None:
             yield key, update.version
     if include_end:
@@ -134,10 +139,10 @@ def _current_range(
             yield end, last
 
 
-def _merged(
+def _range_with_pending_writes(
     namespace: str, start: bytes, end: bytes, state: StateDB, updates: UpdateBatch
 ) -> Iterator[tuple[bytes, Update]]:
-    """Yield committed keys and updated ones in order, of equal keys the updated one."""
+    """Yield a range's committed entries merged in key order with the block's pending writes, which take precedence."""
     committed = state.range(namespace, start, end)
     stored = next(committed, None)
     for key, update in updates.range(namespace, start, end):

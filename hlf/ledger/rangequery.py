@@ -35,18 +35,21 @@ class MerkleSummary:
 
     @property
     def is_empty(self) -> bool:
+        """Whether no leaf hash has been added to the tree."""
         return self._max_level == 1 and not self._levels.get(1)
 
     @property
     def level(self) -> int:
+        """The number of the tree's top level. The leaves are level 1."""
         return self._max_level
 
     @property
     def hashes(self) -> list[bytes]:
+        """The hashes on the tree's top level."""
         return self._levels.get(self._max_level, [])
 
     def update(self, leaf: bytes) -> None:
-        """Add a hash of level 1 and fold every level that is now over-full."""
+        """Add a leaf hash to the Merkle tree, and hash each level that overflows into one node of the level above."""
         level, digest = 1, leaf
         while True:
             hashes = self._levels.setdefault(level, [])
@@ -54,22 +57,23 @@ class MerkleSummary:
             self._max_level = max(self._max_level, level)
             if len(hashes) <= self._max_degree:
                 return
-            digest = _combine(self._levels.pop(level))
+            digest = _sha256_of_concatenation(self._levels.pop(level))
             level += 1
 
     def done(self) -> None:
-        """Lift what is left on lower levels up to the top one."""
+        """Finish the Merkle tree by combining the remaining hashes of the lower levels into the top level."""
         for level in range(1, self._max_level):
             hashes = self._levels.pop(level, [])
             if hashes:
-                lifted = hashes[0] if len(hashes) == 1 else _combine(hashes)
+                lifted = hashes[0] if len(hashes) == 1 else _sha256_of_concatenation(hashes)
                 self._levels.setdefault(level + 1, []).append(lifted)
         if len(self.hashes) > self._max_degree:
-            combined = _combine(self._levels.pop(self._max_level))
+            combined = _sha256_of_concatenation(self._levels.pop(self._max_level))
             self._max_level += 1
             self._levels[self._max_level] = [combined]
 
     def to_proto(self) -> kv_rwset_pb2.QueryReadsMerkleSummary:
+        """Return the tree's degree, top level and top hashes as a `QueryReadsMerkleSummary` message."""
         return kv_rwset_pb2.QueryReadsMerkleSummary(
             max_degree=self._max_degree, max_level=self._max_level, max_level_hashes=self.hashes
         )
@@ -84,12 +88,13 @@ class RangeQueryResults:
         self.merkle = MerkleSummary(max_degree)
 
     def add(self, key: str, version: Height | None) -> None:
+        """Record a key and version that a range query returned, hashing them into a Merkle tree if there are many."""
         self._pending.append(new_read(key, version))
         if len(self._pending) > self._max_degree:
             self._hash_pending()
 
     def done(self) -> tuple[list[kv_rwset_pb2.KVRead], kv_rwset_pb2.QueryReadsMerkleSummary | None]:
-        """Return the raw reads, or none and the ``QueryReadsMerkleSummary``."""
+        """Return (reads, None) for a range query with few results, or ([], Merkle summary) for one with many."""
         if self.merkle.is_empty:
             return self._pending, None
         if self._pending:
@@ -98,10 +103,11 @@ class RangeQueryResults:
         return [], self.merkle.to_proto()
 
     def _hash_pending(self) -> None:
+        """Hash the buffered reads of a range query into one leaf of the Merkle tree, and clear the buffer."""
         reads = kv_rwset_pb2.QueryReads(kv_reads=self._pending).SerializeToString()
         self._pending = []
         self.merkle.update(hashlib.sha256(reads).digest())
 
 
-def _combine(hashes: list[bytes]) -> bytes:
+def _sha256_of_concatenation(hashes: list[bytes]) -> bytes:
     return hashlib.sha256(b"".join(hashes)).digest()

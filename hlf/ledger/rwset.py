@@ -28,14 +28,16 @@ class Height(NamedTuple):
     tx: int
 
     def to_bytes(self) -> bytes:
-        """Return the encoding whose byte order is the order of heights."""
+        """Encode the block and transaction numbers as bytes that sort in the same order as the numbers."""
         return _order_preserving_varint(self.block) + _order_preserving_varint(self.tx)
 
     def to_proto(self) -> kv_rwset_pb2.Version:
+        """Return the block and transaction numbers as a `Version` protobuf message."""
         return kv_rwset_pb2.Version(block_num=self.block, tx_num=self.tx)
 
 
 def _order_preserving_varint(number: int) -> bytes:
+    """Encode an unsigned integer as a length byte and big-endian bytes, so that encodings sort like the numbers."""
     size = (number.bit_length() + 7) // 8
     return bytes([size]) + number.to_bytes(size, "big")
 
@@ -46,6 +48,7 @@ def version_of(read: kv_rwset_pb2.KVRead | kv_rwset_pb2.KVReadHash) -> Height | 
 
 
 def new_read(key: str, version: Height | None) -> kv_rwset_pb2.KVRead:
+    """Return the `KVRead` message for a key and the version that was read. None means that the key was absent."""
     return kv_rwset_pb2.KVRead(key=key, version=version.to_proto() if version is not None else None)
 
 
@@ -67,11 +70,13 @@ class _Collection:
     private_writes: dict[str, kv_rwset_pb2.KVWrite] = field(default_factory=dict)
 
     def private_rwset(self) -> bytes:
+        """Return the plaintext writes to this private data collection as a serialised `KVRWSet`, sorted by key."""
         writes = [self.private_writes[key] for key in sorted(self.private_writes)]
         data: bytes = kv_rwset_pb2.KVRWSet(writes=writes).SerializeToString()
         return data
 
     def to_proto(self, name: str) -> rwset_pb2.CollectionHashedReadWriteSet:
+        """Return the hashed reads and writes of this private data collection, as they appear in a transaction."""
         hashed = kv_rwset_pb2.HashedRWSet(
             hashed_reads=[self.reads[key] for key in sorted(self.reads)],
             hashed_writes=[self.writes[key] for key in sorted(self.writes)],
@@ -91,9 +96,11 @@ class _Namespace:
     collections: dict[str, _Collection] = field(default_factory=dict)
 
     def collection(self, name: str) -> _Collection:
+        """Return the recorded reads and writes of a private data collection, creating an empty entry if necessary."""
         return self.collections.setdefault(name, _Collection())
 
     def to_proto(self, name: str) -> rwset_pb2.NsReadWriteSet:
+        """Return one chaincode's reads, range queries and writes as an `NsReadWriteSet` message."""
         public = kv_rwset_pb2.KVRWSet(
             reads=[new_read(key, self.reads[key]) for key in sorted(self.reads)],
             range_queries_info=list(self.ranges.values()),
@@ -112,37 +119,40 @@ class RWSetBuilder:
     def __init__(self) -> None:
         self._namespaces: dict[str, _Namespace] = {}
 
-    def _namespace(self, name: str) -> _Namespace:
+    def _get_or_create_namespace(self, name: str) -> _Namespace:
         return self._namespaces.setdefault(name, _Namespace())
 
     def add_read(self, namespace: str, key: str, version: Height | None) -> None:
-        self._namespace(namespace).reads[key] = version
+        """Record that a transaction read a key at this version. None means that the key was absent."""
+        self._get_or_create_namespace(namespace).reads[key] = version
 
     def add_write(self, namespace: str, key: str, value: bytes) -> None:
-        """Record the last value of a key; an empty one deletes it."""
-        self._namespace(namespace).writes[key] = kv_rwset_pb2.KVWrite(key=key, is_delete=not value, value=value)
+        """Record a write to a key, replacing any earlier write to it. An empty value deletes the key."""
+        self._get_or_create_namespace(namespace).writes[key] = kv_rwset_pb2.KVWrite(
+            key=key, is_delete=not value, value=value
+        )
 
     def add_range_query(self, namespace: str, query: kv_rwset_pb2.RangeQueryInfo) -> None:
-        """Record a ``RangeQueryInfo``; of equal ranges the first counts."""
+        """Record a range query's results for the phantom read check, unless the same range is already recorded."""
         identity = (query.start_key, query.end_key, query.itr_exhausted)
-        self._namespace(namespace).ranges.setdefault(identity, query)
+        self._get_or_create_namespace(namespace).ranges.setdefault(identity, query)
 
     def add_hashed_read(self, namespace: str, collection: str, key: str, version: Height | None) -> None:
         """Record that a collection's key was read; the transaction carries the key's hash."""
-        self._namespace(namespace).collection(collection).reads[key] = kv_rwset_pb2.KVReadHash(
+        self._get_or_create_namespace(namespace).collection(collection).reads[key] = kv_rwset_pb2.KVReadHash(
             key_hash=hash_of(key), version=version.to_proto() if version is not None else None
         )
 
     def add_private_write(self, namespace: str, collection: str, key: str, value: bytes) -> None:
         """Record a write to a collection: hashes for the transaction, key and value for the members."""
-        target = self._namespace(namespace).collection(collection)
+        target = self._get_or_create_namespace(namespace).collection(collection)
         target.private_writes[key] = kv_rwset_pb2.KVWrite(key=key, is_delete=not value, value=value)
         target.writes[key] = kv_rwset_pb2.KVWriteHash(
             key_hash=hash_of(key), is_delete=not value, value_hash=hashlib.sha256(value).digest() if value else b""
         )
 
     def build(self) -> rwset_pb2.TxReadWriteSet:
-        """Return the ``TxReadWriteSet``."""
+        """Return the recorded reads and writes as a ``TxReadWriteSet`` message, with namespaces and keys sorted."""
         namespaces = [self._namespaces[name].to_proto(name) for name in sorted(self._namespaces)]
         return rwset_pb2.TxReadWriteSet(data_model=rwset_pb2.TxReadWriteSet.KV, ns_rwset=namespaces)
 
@@ -185,14 +195,16 @@ class NsRWSet:
 
     @property
     def writes_something(self) -> bool:
+        """Whether the transaction writes or deletes any public or private value in this namespace."""
         return bool(self.kv.writes) or any(each.hashed.hashed_writes for each in self.collections)
 
     @property
     def writes_metadata(self) -> bool:
+        """Whether the transaction sets any key's metadata, such as an endorsement policy, in this namespace."""
         return bool(self.kv.metadata_writes) or any(each.hashed.metadata_writes for each in self.collections)
 
     def keys_with_metadata(self) -> Iterator[tuple[str, bytes]]:
-        """Yield the collections ("" is public) and keys whose metadata are written."""
+        """Yield (collection, key) for each key whose metadata the transaction writes. "" is the public state."""
         yield from (("", write.key.encode()) for write in self.kv.metadata_writes)
         for each in self.collections:
             yield from ((each.name, write.key_hash) for write in each.hashed.metadata_writes)
@@ -218,19 +230,19 @@ class TxRWSet:
 
     @classmethod
     def parse(cls, data: bytes) -> TxRWSet:
-        """Decode the results of a chaincode action.
+        """Decode a transaction's serialised read/write set into its namespaces and collections.
 
         Raises:
             RWSetError: The bytes are not a read/write set at some level.
         """
         try:
             message = rwset_pb2.TxReadWriteSet.FromString(data)
-            return cls(tuple(_parse_namespace(each) for each in message.ns_rwset))
+            return cls(tuple(_parse_namespace_rwset(each) for each in message.ns_rwset))
         except DecodeError as error:
             raise RWSetError("the results are not a read/write set") from error
 
 
-def _parse_namespace(message: rwset_pb2.NsReadWriteSet) -> NsRWSet:
+def _parse_namespace_rwset(message: rwset_pb2.NsReadWriteSet) -> NsRWSet:
     return NsRWSet(
         message.namespace,
         kv_rwset_pb2.KVRWSet.FromString(message.rwset),

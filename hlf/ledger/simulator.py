@@ -54,15 +54,15 @@ class TxSimulator:
         return self._snapshot.height
 
     def get_state(self, namespace: str, key: str) -> bytes | None:
-        """Return the committed value, whatever this simulation wrote; None if there is none."""
-        self._check_open()
+        """Return a key's committed value or None, and record the read. The simulation's own writes are not visible."""
+        self._raise_if_closed()
         entry = self._snapshot.state.get(namespace, key.encode())
         self._rwset.add_read(namespace, key, entry.version if entry else None)
         return entry.value if entry else None
 
     def get_states(self, namespace: str, keys: Sequence[str]) -> list[bytes | None]:
         """Return the committed values in the keys' order; None where there is none."""
-        self._check_open()
+        self._raise_if_closed()
         names = [key.encode() for key in keys]
         entries = self._snapshot.state.get_several(namespace, names)
         stored = [entries.get(name) for name in names]
@@ -71,7 +71,7 @@ class TxSimulator:
         return [entry.value if entry else None for entry in stored]
 
     def put_state(self, namespace: str, key: str, value: bytes) -> None:
-        """Write a value; an empty one deletes.
+        """Record a write to a key in the transaction's write set. An empty value deletes the key.
 
         Raises:
             SimulationError: This simulation has made a paginated query.
@@ -80,12 +80,13 @@ class TxSimulator:
         self._rwset.add_write(namespace, key, value)
 
     def del_state(self, namespace: str, key: str) -> None:
+        """Record the deletion of a key in the transaction's write set."""
         self.put_state(namespace, key, b"")
 
     def get_state_by_range(self, namespace: str, start: str, end: str) -> ResultsIterator:
         """Query start ≤ key < end. An empty `end` means the end of the namespace."""
-        self._check_open()
-        return self._range_query(namespace, start, end, None)
+        self._raise_if_closed()
+        return self._start_range_query(namespace, start, end, None)
 
     def get_state_by_range_with_pagination(
         self, namespace: str, start: str, end: str, page_size: int, bookmark: str
@@ -95,7 +96,7 @@ class TxSimulator:
         Raises:
             SimulationError: This simulation has written.
         """
-        self._check_open()
+        self._raise_if_closed()
         if self._wrote:
             raise SimulationError(
                 f"txid [{self._tx_id}]: unsuppored transaction. "
@@ -103,22 +104,22 @@ class TxSimulator:
             )
         self._paginated = True
         limit = page_size if 0 < page_size < TOTAL_QUERY_LIMIT else TOTAL_QUERY_LIMIT
-        return self._range_query(namespace, bookmark or start, end, limit)
+        return self._start_range_query(namespace, bookmark or start, end, limit)
 
     def get_history_for_key(self, namespace: str, key: str) -> ResultsIterator:
         """Query all that was ever written to a key, newest first; not protected against phantoms."""
-        self._check_open()
+        self._raise_if_closed()
         versions = modifications(self._snapshot, namespace, key)
         return ResultsIterator(each.SerializeToString() for each in versions)
 
     def get_private_data(self, namespace: str, collection: str, key: str) -> bytes | None:
-        """Return a collection's value.
+        """Return a key's value from a private data collection or None, and record the read as a hash.
 
         Raises:
             SimulationError: This peer has only the value's hash.
         """
-        self._check_open()
-        hashed = self._read_hash(namespace, collection, key)
+        self._raise_if_closed()
+        hashed = self._read_private_value_hash(namespace, collection, key)
         entry = self._snapshot.state.get_private(namespace, collection, key.encode())
         if (hashed and hashed.version) != (entry and entry.version):
             raise SimulationError(f"private data matching public hash version is not available: [{key}]")
@@ -126,16 +127,17 @@ class TxSimulator:
 
     def get_private_data_hash(self, namespace: str, collection: str, key: str) -> bytes | None:
         """Return the SHA-256 of a private value, which every member of the channel may read."""
-        self._check_open()
-        entry = self._read_hash(namespace, collection, key)
+        self._raise_if_closed()
+        entry = self._read_private_value_hash(namespace, collection, key)
         return entry.value if entry else None
 
     def put_private_data(self, namespace: str, collection: str, key: str, value: bytes) -> None:
+        """Record a write to a private data collection. Only its hashes enter the public read/write set."""
         self._check_may_write()
         self._rwset.add_private_write(namespace, collection, key, value)
 
     def results(self) -> bytes:
-        """Return the bytes of the read/write set.
+        """Return the serialised read/write set of the simulated transaction. This may be called only once.
 
         Raises:
             SimulationError: This method was already called.
@@ -153,7 +155,7 @@ class TxSimulator:
         return private.SerializeToString() if private is not None else None
 
     def close(self) -> None:
-        """Let go of the snapshot; open iterators end."""
+        """End the simulation and release its ledger snapshot, which also ends open queries."""
         self._closed = True
         self._snapshot.close()
 
@@ -165,22 +167,25 @@ class TxSimulator:
     ) -> None:
         self.close()
 
-    def _range_query(self, namespace: str, start: str, end: str, limit: int | None) -> ResultsIterator:
+    def _start_range_query(self, namespace: str, start: str, end: str, limit: int | None) -> ResultsIterator:
+        """Return an iterator over a key range, and track its results for the transaction's phantom read check."""
         query = _RangeQuery(self._snapshot, namespace, start, end)
         self._ranges.append(query)
         return ResultsIterator(query) if limit is None else ResultsIterator(query, limit, query.bookmark)
 
-    def _read_hash(self, namespace: str, collection: str, key: str) -> VersionedValue | None:
+    def _read_private_value_hash(self, namespace: str, collection: str, key: str) -> VersionedValue | None:
+        """Return the hash and version of a private data value or None, and record the read in the read set."""
         entry = self._snapshot.state.get(namespace, hash_of(key), collection)
         self._rwset.add_hashed_read(namespace, collection, key, entry.version if entry else None)
         return entry
 
-    def _check_open(self) -> None:
+    def _raise_if_closed(self) -> None:
         if self._closed:
             raise SimulationError("this instance should not be used after calling Done()")
 
     def _check_may_write(self) -> None:
-        self._check_open()
+        """Raise if the simulation is closed or has run a paginated query, and otherwise note that it has written."""
+        self._raise_if_closed()
         if self._paginated:
             raise SimulationError(
                 f"txid [{self._tx_id}]: unsuppored transaction. "
@@ -216,7 +221,7 @@ class _RangeQuery:
         return kv
 
     def bookmark(self) -> str:
-        """Return the key after the last one, without recording it; empty at the end."""
+        """Return the key at which the next page starts, or "" at the end. It is not added to the read set."""
         key, _ = next(self._items, ("", None))
         return key
 
@@ -252,8 +257,8 @@ class ResultsIterator:
         self._count = 0
 
     def respond(self, iterator_id: str) -> chaincode_shim_pb2.QueryResponse:
-        """Return the next response."""
-        has_more = self._fill()
+        """Return the next batch of a query's results as a `QueryResponse` for the chaincode."""
+        has_more = self._buffer_next_batch()
         batch, self._pending = self._pending, []
         if has_more:
             self._pending.append(batch.pop())
@@ -270,11 +275,12 @@ class ResultsIterator:
         return response
 
     def close(self) -> None:
-        """End the query; what was read stays recorded."""
+        """Discard the query's remaining results. Those already read stay in the transaction's read set."""
         self._results = iter(())
         self._pending = []
 
-    def _fill(self) -> bool:
+    def _buffer_next_batch(self) -> bool:
+        """Read query results until the buffer exceeds one batch or none are left, and return whether more remain."""
         while self._count < self._limit:
             result = next(self._results, None)
             if result is None:

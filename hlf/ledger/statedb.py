@@ -47,17 +47,19 @@ class UpdateBatch:
         self.policies: dict[tuple[str, str, bytes], bytes | None] = {}
 
     def put(self, namespace: str, collection: str, key: bytes, update: Update) -> None:
+        """Record a pending write to a key, replacing any earlier write to it in this block."""
         self._updates.setdefault((namespace, collection), {})[key] = update
 
     def get(self, namespace: str, collection: str, key: bytes) -> Update | None:
+        """Return this block's pending write to a key, or None if there is none."""
         return self._updates.get((namespace, collection), {}).get(key)
 
     def put_policy(self, namespace: str, collection: str, key: bytes, policy: bytes | None) -> None:
-        """Set a key's own endorsement policy, or take it away. The commit hash does not cover these."""
+        """Set a key-level endorsement policy, or remove it with None. The commit hash does not cover policies."""
         self.policies[namespace, collection, key] = policy
 
     def range(self, namespace: str, start: bytes, end: bytes) -> Iterator[tuple[bytes, Update]]:
-        """Yield public updates with start ≤ key < end (no end: to the last) in byte order."""
+        """Yield the pending writes to public keys with start ≤ key < end, in key order. An empty `end` is unbounded."""
         updates = self._updates.get((namespace, PUBLIC), {})
         for key in sorted(updates):
             if key >= start and (not end or key < end):
@@ -79,11 +81,12 @@ class StateDB:
         self._open: set[sqlite3.Cursor] = set()
 
     def get(self, namespace: str, key: bytes, collection: str = PUBLIC) -> VersionedValue | None:
+        """Return a key's committed value and version from the world state, or None if it has none."""
         row = self._connection.execute(_GET, (namespace, collection, key)).fetchone()
         return VersionedValue(row[0], Height(row[1], row[2])) if row else None
 
     def get_several(self, namespace: str, keys: Sequence[bytes]) -> dict[bytes, VersionedValue]:
-        """Return the public entries of those of the keys that have one."""
+        """Return the values and versions of several public keys, by key, omitting keys that have no value."""
         entries: dict[bytes, VersionedValue] = {}
         for start in range(0, len(keys), _KEYS_PER_QUERY):
             batch = keys[start : start + _KEYS_PER_QUERY]
@@ -93,6 +96,7 @@ class StateDB:
         return entries
 
     def version(self, namespace: str, key: bytes, collection: str = PUBLIC) -> Height | None:
+        """Return the block and transaction numbers of a key's last write, or None if the key has no value."""
         row = self._connection.execute(_VERSION, (namespace, collection, key)).fetchone()
         return Height(row[0], row[1]) if row else None
 
@@ -106,7 +110,10 @@ class StateDB:
         return entry.value if entry else None
 
     def range(self, namespace: str, start: bytes, end: bytes) -> Iterator[tuple[bytes, VersionedValue]]:
-        """Yield the public keys with start ≤ key < end (no end: to the last) in byte order, as they are read."""
+        """Yield the public keys with start ≤ key < end and their versioned values. An empty `end` is unbounded.
+
+        The keys come in byte order, and are read lazily.
+        """
         condition, arguments = (" AND key<?", (namespace, start, end)) if end else ("", (namespace, start))
         cursor = self._connection.execute(f"{_RANGE}{condition} ORDER BY key", arguments)
         self._open.add(cursor)
@@ -123,11 +130,12 @@ class StateDB:
             self._open.pop().close()
 
     def get_private(self, namespace: str, collection: str, key: bytes) -> VersionedValue | None:
+        """Return the plaintext value and version of a private data key, or None if this peer does not have it."""
         row = self._connection.execute(_PRIVATE, (namespace, collection, key)).fetchone()
         return VersionedValue(row[0], Height(row[1], row[2])) if row else None
 
     def apply(self, batch: UpdateBatch) -> None:
-        """Write a block's updates; the caller holds the transaction."""
+        """Write a block's updates to the world state, within an SQLite transaction that the caller has begun."""
         puts, deletes = [], []
         for namespace, collection, key, update in batch.sorted():
             if update.value is None:
@@ -143,6 +151,7 @@ class StateDB:
         self._connection.executemany("INSERT OR REPLACE INTO state VALUES (?, ?, ?, ?, ?, ?)", puts)
 
     def apply_private(self, updates: Iterable[tuple[str, str, bytes, Update]]) -> None:
+        """Write or delete plaintext values in the private data collections."""
         for namespace, collection, key, update in updates:
             if update.value is None:
                 self._connection.execute(
@@ -175,10 +184,12 @@ class HistoryDB:
         self._connection = connection
 
     def add(self, writes: Iterable[tuple[str, bytes, Height]]) -> None:
+        """Add (namespace, key, position in the chain) for each write to the key history index."""
         rows = [(namespace, key, *height) for namespace, key, height in writes]
         self._connection.executemany("INSERT OR IGNORE INTO history VALUES (?, ?, ?, ?)", rows)
 
     def newest_first(self, namespace: str, key: bytes) -> list[Height]:
+        """Return the block and transaction numbers of every write to a key, newest first."""
         rows = self._connection.execute(
             "SELECT block, tx FROM history WHERE namespace=? AND key=? ORDER BY block DESC, tx DESC", (namespace, key)
         )
@@ -205,19 +216,22 @@ class Snapshot:
         self.history = HistoryDB(self._connection)
 
     def get(self, namespace: str, key: str) -> VersionedValue | None:
+        """Return a public key's value and version in this snapshot, or None if it has none."""
         return self.state.get(namespace, key.encode())
 
     def range(self, namespace: str, start: str, end: str) -> Iterator[tuple[str, VersionedValue]]:
-        """Yield the keys with start ≤ key < end (empty: from the first, to the last) in byte order."""
+        """Yield the keys with start ≤ key < end and their versioned values, in order. An empty bound is unlimited."""
         for key, value in self.state.range(namespace, start.encode(), end.encode()):
             yield key.decode(), value
 
     def block_data(self, number: int) -> bytes | None:
+        """Return the serialised block with this number, or None if the snapshot does not include it."""
         assert self._connection is not None
         row = self._connection.execute("SELECT data FROM blocks WHERE number=?", (number,)).fetchone()
         return row[0] if row else None
 
     def close(self) -> None:
+        """End the snapshot's open queries, and return its SQLite connection to the pool."""
         if self._connection is not None:
             connection, self._connection = self._connection, None
             self.state.close_queries()

@@ -22,7 +22,7 @@ def start(
     env: Mapping[str, str] | None = None,
     output: IO[bytes] | None = None,
 ) -> subprocess.Popen[bytes]:
-    """Start a program with an empty standard input. Stop it with `end`.
+    """Start a child process that is killed if this process dies. Its standard input is empty. Stop it with `end`.
 
     Args:
         command: The program and its arguments.

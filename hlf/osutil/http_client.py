@@ -59,7 +59,7 @@ def proxies(url: str) -> dict[str, str]:
 
 
 def open_url(request: urllib.request.Request, seconds: float, context: ssl.SSLContext | None = None) -> Any:
-    """Send an HTTP request under the module's proxy rule, and return the response for the caller to close.
+    """Send an HTTP request, through the environment's proxy if one applies, and return the open response.
 
     Raises:
         OSError: As for `urllib.request.urlopen`.
@@ -73,7 +73,7 @@ def open_url(request: urllib.request.Request, seconds: float, context: ssl.SSLCo
 
 
 def grpc_options(address: str, environ: Mapping[str, str]) -> tuple[tuple[str, int], ...]:
-    """Return the gRPC options that apply the module's proxy rule to a connection to ``host:port``."""
+    """Return the gRPC options that allow a proxy only if `grpc_proxy` is set and the address is not loopback."""
     use_proxy = bool(environ.get("grpc_proxy")) and not is_loopback(address.rpartition(":")[0])
     return (("grpc.enable_http_proxy", int(use_proxy)),)
 

@@ -19,7 +19,7 @@ def package_command(*packages: str) -> str:
 
 
 def package_argv(*packages: str) -> tuple[str, ...]:
-    """Return the command of `package_command` as a program and its arguments."""
+    """Return the argument list of the pip or uv command that installs packages into the current environment."""
     if importlib.machinery.PathFinder.find_spec("pip") is None:  # as in an environment that uv made
         return ("uv", "pip", "install", *packages, "--python", sys.executable)
     return (sys.executable, "-m", "pip", "install", *packages)

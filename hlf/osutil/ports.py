@@ -25,7 +25,7 @@ _RESERVED_S = 60.0
 
 
 def is_free(host: str, port: int) -> bool:
-    """Whether a server could listen there; an address of another machine counts as free."""
+    """Return whether a server could listen on this host and port. Another machine's address counts as free."""
     try:
         addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except OSError:
@@ -34,6 +34,7 @@ def is_free(host: str, port: int) -> bool:
 
 
 def _can_listen(family: socket.AddressFamily, address: tuple[object, ...]) -> bool:
+    """Bind a test socket to an address, and return False only if the address is in use or access is denied."""
     with closing(socket.socket(family, socket.SOCK_STREAM)) as probe:
         # Connections that a stopped server left in TIME_WAIT do not prevent listening.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -114,7 +115,7 @@ def private_directory() -> Path:
 
 @contextmanager
 def _reservations() -> Iterator[dict[int, tuple[int, float]]]:
-    """Lock the reservations file and yield its (process id, time) by port. Changes are saved on exit."""
+    """Lock the file of reserved TCP ports and yield (process ID, time) by port. Changes are saved on exit."""
     with (private_directory() / "ports.json").open("a+") as file:
         portability.lock(file, wait=True)
         file.seek(0)
@@ -124,14 +125,14 @@ def _reservations() -> Iterator[dict[int, tuple[int, float]]]:
         except ValueError:  # the file is new, or its writer was killed
             records = []
         reservations = {
-            port: (pid, at) for port, pid, at in records if time.time() - at < _RESERVED_S or _is_alive(pid)
+            port: (pid, at) for port, pid, at in records if time.time() - at < _RESERVED_S or _process_is_alive(pid)
         }
         yield reservations
         file.truncate(0)
         json.dump([(port, pid, at) for port, (pid, at) in reservations.items()], file)
 
 
-def _is_alive(pid: int) -> bool:
+def _process_is_alive(pid: int) -> bool:
     try:
         os.kill(pid, 0)
     except (ProcessLookupError, PermissionError):  # PermissionError: another user's process has reused the id

@@ -34,6 +34,7 @@ class Field:
         self.path = path
 
     def error(self, sentence: str) -> Exception:
+        """Return an exception whose message is `sentence`, prefixed with this field's file, line and path."""
         return self._error_class(self.remark(sentence))
 
     def remark(self, sentence: str) -> str:
@@ -43,15 +44,15 @@ class Field:
         return ": ".join(part for part in (source, self.path, sentence) if part)
 
     def mapping(self, required: tuple[str, ...], optional: tuple[str, ...] = ()) -> dict[str, Field]:
-        """Return the fields by name; refuse missing, unknown and repeated ones."""
+        """Return the entries of a YAML mapping by key, rejecting missing, unknown and repeated keys."""
         if not isinstance(self._node, yaml.MappingNode):
             raise self.error("expected fields with names")
         fields: dict[str, Field] = {}
         for key, value in self._node.value:
             name = str(key.value) if isinstance(key, yaml.ScalarNode) else "?"
-            field = self._inner(value, f"{self.path}.{name}" if self.path else name)
+            field = self._field_for_node(value, f"{self.path}.{name}" if self.path else name)
             # Report errors at the key's line, even if its value starts further down.
-            at = self._inner(key, field.path)
+            at = self._field_for_node(key, field.path)
             if name not in required + optional:
                 raise at.error(f"unknown field; known are {', '.join(required + optional)}")
             if name in fields:
@@ -68,7 +69,7 @@ class Field:
             return self
         left = [(key, value) for key, value in self._node.value if getattr(key, "value", None) not in names]
         node = yaml.MappingNode(self._node.tag, left, self._node.start_mark, self._node.end_mark)
-        return self._inner(node, self.path)
+        return self._field_for_node(node, self.path)
 
     @property
     def length(self) -> int:
@@ -76,22 +77,24 @@ class Field:
         return len(self._node.value) if isinstance(self._node, yaml.SequenceNode) else 0
 
     def sequence(self, minimum: int = 1, maximum: int = 1000) -> Iterator[Field]:
+        """Yield the items of a YAML list, after checking that their number is within the limits."""
         if not isinstance(self._node, yaml.SequenceNode):
             raise self.error("expected a list")
         if not minimum <= len(self._node.value) <= maximum:
             raise self.error(f"expected {minimum} to {maximum} entries, found {len(self._node.value)}")
         for index, node in enumerate(self._node.value):
-            yield self._inner(node, f"{self.path}[{index}]")
+            yield self._field_for_node(node, f"{self.path}[{index}]")
 
     def string(self, pattern: str, meaning: str) -> str:
-        value = self._scalar("str", meaning)
+        """Return a YAML string that matches a regular expression, or raise an error that says `meaning` is expected."""
+        value = self._require_scalar_text("str", meaning)
         if re.fullmatch(pattern, value) is None:
             raise self.error(f"expected {meaning}, found {value!r}")
         return value
 
     def word(self, pattern: str, meaning: str) -> str:
         """Return the text of a scalar that may look like a number, exactly as it is written."""
-        if self._is("int", "float"):
+        if self._is_scalar_of_type("int", "float"):
             value = str(self._node.value)
             if re.fullmatch(pattern, value) is None:
                 raise self.error(f"expected {meaning}, found {value!r}")
@@ -100,7 +103,8 @@ class Field:
 
     @property
     def is_null(self) -> bool:
-        return self._is("null")
+        """Whether the YAML value is null."""
+        return self._is_scalar_of_type("null")
 
     def is_text(self, text: str) -> bool:
         """Return whether the node is a scalar with exactly this text."""
@@ -108,10 +112,12 @@ class Field:
 
     @property
     def is_list(self) -> bool:
+        """Whether the YAML value is a list."""
         return isinstance(self._node, yaml.SequenceNode)
 
     @property
     def is_mapping(self) -> bool:
+        """Whether the YAML value is a mapping."""
         return isinstance(self._node, yaml.MappingNode)
 
     def named(self, pattern: str, meaning: str) -> Iterator[tuple[str, Field]]:
@@ -120,23 +126,25 @@ class Field:
             raise self.error("expected names with values")
         names: set[str] = set()
         for key, value in self._node.value:
-            name = self._inner(key, self.path).word(pattern, meaning)
+            name = self._field_for_node(key, self.path).word(pattern, meaning)
             if name in names:
-                raise self._inner(key, f"{self.path}.{name}").error("given twice")
+                raise self._field_for_node(key, f"{self.path}.{name}").error("given twice")
             names.add(name)
-            yield name, self._inner(value, f"{self.path}.{name}")
+            yield name, self._field_for_node(value, f"{self.path}.{name}")
 
     def integer(self, minimum: int, maximum: int) -> int:
+        """Return a YAML value as an integer, rejecting other types, non-decimal notation and values out of range."""
         meaning = f"a whole number from {minimum} to {maximum}"
-        value = self._scalar("int", meaning)
+        value = self._require_scalar_text("int", meaning)
         # YAML 1.1 also reads 0x10, 1_000 and 010 as integers: three ways to mean something else
         if _INTEGER.fullmatch(value) is None or not minimum <= int(value) <= maximum:
             raise self.error(f"expected {meaning}, found {value}")
         return int(value)
 
     def boolean(self) -> bool:
+        """Return a YAML value as a boolean, or raise an error if it has another type."""
         # YAML 1.1 also reads yes, off and on
-        return self._scalar("bool", "true or false").lower() in ("true", "yes", "on")
+        return self._require_scalar_text("bool", "true or false").lower() in ("true", "yes", "on")
 
     def number(self) -> Decimal:
         """Return a number however people write it: `0.95`, `"0.95"`, `95 %`, `1e-3`."""
@@ -147,7 +155,7 @@ class Field:
         return Decimal(match[1]) / (100 if match[2] else 1)
 
     def plain(self) -> Any:
-        """Return the node as nested dicts, lists, strings and integers; a number with a point stays text, as written.
+        """Convert a YAML value to nested dicts, lists, strings and integers. Decimal fractions stay text, as written.
 
         Every other kind of scalar is refused.
         """
@@ -160,7 +168,7 @@ class Field:
             return self.integer(-(2**53) + 1, 2**53 - 1)
         if self._node.tag == "tag:yaml.org,2002:float":
             return str(self._node.value)
-        return self._scalar("str", "text or a whole number")
+        return self._require_scalar_text("str", "text or a whole number")
 
     def json(self) -> Any:
         """Return the node as JSON data. Unlike `plain`, this allows booleans, null and floats."""
@@ -168,21 +176,23 @@ class Field:
             return {name: field.json() for name, field in self.named(r"[^\x00-\x1f]{1,200}", "a name")}
         if isinstance(self._node, yaml.SequenceNode):
             return [field.json() for field in self.sequence(minimum=0)]
-        if self._is("float"):
+        if self._is_scalar_of_type("float"):
             return float(self.number())
-        if self._is("bool"):
+        if self._is_scalar_of_type("bool"):
             return self.boolean()
         return None if self.is_null else self.plain()
 
-    def _inner(self, node: yaml.Node, path: str) -> Field:
+    def _field_for_node(self, node: yaml.Node, path: str) -> Field:
+        """Wrap a YAML node in a `Field` that has this field's source file and error class."""
         return Field(node, path, self._source, self._error_class)
 
-    def _is(self, *kinds: str) -> bool:
+    def _is_scalar_of_type(self, *kinds: str) -> bool:
         return isinstance(self._node, yaml.ScalarNode) and self._node.tag in {
             f"tag:yaml.org,2002:{kind}" for kind in kinds
         }
 
-    def _scalar(self, kind: str, meaning: str) -> str:
+    def _require_scalar_text(self, kind: str, meaning: str) -> str:
+        """Return the text of a YAML scalar of this type, or raise an error that says `meaning` is expected."""
         if not isinstance(self._node, yaml.ScalarNode):
             raise self.error(f"expected {meaning}")
         if self._node.tag != f"tag:yaml.org,2002:{kind}":
@@ -192,7 +202,7 @@ class Field:
 
 
 def load(path: Path, error_class: type[Exception]) -> Field:
-    """Read the one document in the file at `path`.
+    """Read a YAML file, and return its root as a `Field` whose errors name the file and line.
 
     Raises:
         Exception: As `error_class`: the file cannot be read, is not YAML or is empty.
@@ -227,7 +237,7 @@ def loads(text: str, path: str, error_class: type[Exception]) -> Field:
 
 
 def load_json(path: Path, error_class: type[Exception]) -> Field:
-    """Read the JSON in the file at `path`.
+    """Read a JSON file, and return its root as a `Field` whose errors name the file and the field's path.
 
     Raises:
         Exception: As `error_class`: the file cannot be read or is not JSON.
@@ -240,7 +250,9 @@ def load_json(path: Path, error_class: type[Exception]) -> Field:
 
 
 def loads_json(text: str, path: str, error_class: type[Exception]) -> Field:
-    """Parse JSON with the JSON parser, because tabs are not valid YAML. Errors therefore have no line numbers.
+    """Parse JSON text into a `Field` for strict validation. Its errors have no line numbers.
+
+    The YAML parser cannot be used, because JSON may contain tabs.
 
     Raises:
         Exception: As `error_class`: it is not JSON.
@@ -259,7 +271,7 @@ def loads_json(text: str, path: str, error_class: type[Exception]) -> Field:
 
 
 def _json_node(value: Any) -> yaml.Node:
-    """Return a value of JSON as YAML's parser would give it."""
+    """Convert a parsed JSON value to the equivalent PyYAML node."""
     if isinstance(value, yaml.Node):
         return value
     if isinstance(value, list):

@@ -33,13 +33,13 @@ def unit(about: str, folder: Path, command: Sequence[str], *service: str, after:
     words = " ".join(quoted(word).replace("$", "$$") if _NEEDS_QUOTES & {*word} else word for word in command)
     lines = [
         "[Unit]",
-        f"Description={_literal(about, '.')}",
+        f"Description={_escape_setting_value(about, '.')}",
         "Wants=network-online.target",
         f"After={after}",
         "",
         "[Service]",
-        f"User={_owner(folder)}",
-        f"WorkingDirectory={_literal(str(folder), '/')}",
+        f"User={_file_owner_name(folder)}",
+        f"WorkingDirectory={_escape_setting_value(str(folder), '/')}",
         f"ExecStart=/usr/bin/env {quoted(sys.executable).replace('$', '$$')} {words}",
         "Restart=on-failure",
         "RestartSec=5",
@@ -67,12 +67,15 @@ def unit_name(prefix: str, folder: Path) -> str:
     return "-".join([prefix, *re.findall("[A-Za-z0-9]+", letters[:_LONGEST_NAME]), digits]) + ".service"
 
 
-def _literal(value: str, end: str) -> str:
-    """Return a setting's value, with `end` after a final backslash or space: systemd would join lines, or drop it."""
+def _escape_setting_value(value: str, end: str) -> str:
+    """Escape `%` in a systemd setting's value, and append `end` if it ends in a backslash or white space.
+
+    Otherwise systemd would join the next line to it, or drop the white space.
+    """
     return value.replace("%", "%%") + (end if value.endswith(("\\", " ", "\t")) else "")
 
 
-def _owner(path: Path) -> str:
+def _file_owner_name(path: Path) -> str:
     number = path.stat().st_uid
     try:
         return pwd.getpwuid(number).pw_name

@@ -39,6 +39,7 @@ class _TimeoutProtocol(H11Protocol):
     """
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        """Start the periodic check for a stalled client, and evict a waiting connection if the server is full."""
         super().connection_made(transport)
         self._received = 0
         self._seen: tuple[object, bool] = (None, True)
@@ -48,20 +49,24 @@ class _TimeoutProtocol(H11Protocol):
             self._make_room()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        """Cancel the periodic check for a stalled client when the HTTP connection ends."""
         self._check.cancel()
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
+        """Record the amount and time of incoming data for the stalled client check, then let uvicorn parse it."""
         self._received += len(data)
         self._last_received_at = self.loop.time()
         super().data_received(data)
 
     def shutdown(self) -> None:
+        """Begin a graceful shutdown of the HTTP connection, and abort it if it is still open a second later."""
         super().shutdown()
         self.loop.call_later(_SHUTDOWN_GRACE_S, self.transport.abort)
 
     @property
     def _is_idle(self) -> bool:
+        """Whether the HTTP connection has no request in progress."""
         return self.cycle is None or self.cycle.response_complete
 
     def _make_room(self) -> None:

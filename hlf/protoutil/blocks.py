@@ -19,7 +19,7 @@ _SLOTS = 5
 
 
 def new_block(number: int, previous_hash: bytes, envelopes: Iterable[bytes]) -> common_pb2.Block:
-    """Return a block over the envelopes' bytes as received, its metadata slots still empty."""
+    """Build a block from serialised transaction envelopes, with its data hash set and its metadata still empty."""
     data = common_pb2.BlockData(data=envelopes)
     header = common_pb2.BlockHeader(number=number, previous_hash=previous_hash, data_hash=block_data_hash(data))
     return common_pb2.Block(header=header, data=data, metadata=common_pb2.BlockMetadata(metadata=[b""] * _SLOTS))
@@ -29,7 +29,12 @@ def block_header_bytes(header: common_pb2.BlockHeader) -> bytes:
     """Return DER of SEQUENCE(INTEGER number, OCTET STRING previous hash, OCTET STRING data hash)."""
     number = header.number
     integer = number.to_bytes(number.bit_length() // 8 + 1, "big")  # one bit to spare, for the sign
-    return _der(0x30, _der(0x02, integer) + _der(0x04, header.previous_hash) + _der(0x04, header.data_hash))
+    return _encode_der_element(
+        0x30,
+        _encode_der_element(0x02, integer)
+        + _encode_der_element(0x04, header.previous_hash)
+        + _encode_der_element(0x04, header.data_hash),
+    )
 
 
 def block_header_hash(header: common_pb2.BlockHeader) -> bytes:
@@ -43,7 +48,7 @@ def block_data_hash(data: common_pb2.BlockData) -> bytes:
 
 
 def block_metadata(block: common_pb2.Block, slot: int) -> common_pb2.Metadata:
-    """Parse one of the slots that hold a ``Metadata``; an empty slot gives an empty one.
+    """Parse one entry of a block's metadata list as a ``Metadata`` message, which is empty if the entry is.
 
     Raises:
         MalformedMessage: The block lacks the slot, or it holds something else.
@@ -54,7 +59,7 @@ def block_metadata(block: common_pb2.Block, slot: int) -> common_pb2.Metadata:
 
 
 def sign_block(block: common_pb2.Block, signer: Signer, last_config: int) -> None:
-    """Write the orderer's signature slot: over value, signature header and block header.
+    """Sign a block as the orderer, and store the signature and last configuration block number in its metadata.
 
     Args:
         block: The block, its header complete.
@@ -72,7 +77,7 @@ def sign_block(block: common_pb2.Block, signer: Signer, last_config: int) -> Non
 
 
 def last_config_index(block: common_pb2.Block) -> int:
-    """Return the number of the configuration block that was in force, as the orderer signed it.
+    """Return the number of the latest configuration block, as recorded in a block's signed metadata.
 
     Raises:
         MalformedMessage: The signature slot is missing or malformed.
@@ -82,7 +87,8 @@ def last_config_index(block: common_pb2.Block) -> int:
     return index
 
 
-def _der(tag: int, content: bytes) -> bytes:
+def _encode_der_element(tag: int, content: bytes) -> bytes:
+    """Encode an ASN.1 element in DER: its tag, its length and its content."""
     size = len(content)
     if size < 0x80:
         return bytes([tag, size]) + content

@@ -17,12 +17,17 @@ NONCE_BYTES = 24
 class Signer(Protocol):
     """The interface of a signer: a `SigningIdentity`, or a caller's own key store with the same two methods."""
 
-    def serialize(self) -> bytes: ...
+    def serialize(self) -> bytes:
+        """Return the signer's MSP ID and certificate as `SerializedIdentity` protobuf bytes."""
+        ...
 
-    def sign(self, message: bytes) -> bytes: ...
+    def sign(self, message: bytes) -> bytes:
+        """Return the signature of a message in Fabric's format."""
+        ...
 
 
 def create_nonce() -> bytes:
+    """Return 24 random bytes for a signature header, which make a transaction's ID unique."""
     return secrets.token_bytes(NONCE_BYTES)
 
 
@@ -42,7 +47,7 @@ def channel_header(
     version: int = 0,
     tls_cert_hash: bytes = b"",
 ) -> common_pb2.ChannelHeader:
-    """Return a channel header, stamped with the present time unless told otherwise."""
+    """Build a `ChannelHeader` protobuf message. Its timestamp is the current time unless one is given."""
     if timestamp is None:
         timestamp = Timestamp()
         timestamp.FromMicroseconds(time.time_ns() // 1000)
@@ -64,7 +69,7 @@ def signature_header(creator: bytes, nonce: bytes | None = None) -> common_pb2.S
 
 
 def chaincode_header_extension(chaincode: str) -> bytes:
-    """Return the channel header's extension: which chaincode is called."""
+    """Return the serialised channel header extension that names the chaincode which a proposal calls."""
     extension = proposal_pb2.ChaincodeHeaderExtension(chaincode_id=chaincode_pb2.ChaincodeID(name=chaincode))
     serialized: bytes = extension.SerializeToString()
     return serialized

@@ -145,15 +145,18 @@ class UnpackedProposal:
 
     @property
     def creator(self) -> bytes:
+        """The serialised identity of the client that made the proposal."""
         creator: bytes = self.signature_header.creator
         return creator
 
     @property
     def input(self) -> chaincode_pb2.ChaincodeInput:
+        """The `ChaincodeInput` message with the function name and arguments of the proposed call."""
         return self.spec.input
 
     @cached_property
     def hash(self) -> bytes:
+        """The proposal hash that endorsers sign, which covers the headers and the payload without transient data."""
         return proposal_hash(self.header.channel_header, self.header.signature_header, self.proposal.payload)
 
 
@@ -163,10 +166,15 @@ def unpack_proposal(proposal_bytes: bytes) -> UnpackedProposal:
     Raises:
         MalformedMessage: A layer cannot be parsed or is missing.
     """
-    return _unpack_cached(proposal_bytes) if len(proposal_bytes) <= _MAX_CACHED_BYTES else _unpack(proposal_bytes)
+    return (
+        _unpack_cached(proposal_bytes)
+        if len(proposal_bytes) <= _MAX_CACHED_BYTES
+        else _unpack_proposal_uncached(proposal_bytes)
+    )
 
 
-def _unpack(proposal_bytes: bytes) -> UnpackedProposal:
+def _unpack_proposal_uncached(proposal_bytes: bytes) -> UnpackedProposal:
+    """Parse a serialised proposal's nested headers and chaincode call, or raise `MalformedMessage`."""
     proposal = unmarshal(proposal_pb2.Proposal, proposal_bytes)
     header = unmarshal(common_pb2.Header, proposal.header)
     channel = unmarshal(common_pb2.ChannelHeader, header.channel_header)
@@ -193,4 +201,4 @@ def _unpack(proposal_bytes: bytes) -> UnpackedProposal:
 
 
 # A gateway and each endorser of its process unpack the same proposal, one after the other.
-_unpack_cached = lru_cache(_CACHE_SIZE)(_unpack)
+_unpack_cached = lru_cache(_CACHE_SIZE)(_unpack_proposal_uncached)

@@ -81,18 +81,22 @@ def create_signed_envelope(
 
 
 def seek_specified(number: int) -> ab_pb2.SeekPosition:
+    """Return the `SeekPosition` that selects the block with this number in a request for blocks."""
     return ab_pb2.SeekPosition(specified=ab_pb2.SeekSpecified(number=number))
 
 
 def seek_newest() -> ab_pb2.SeekPosition:
+    """Return the `SeekPosition` that selects the newest block in a request for blocks."""
     return ab_pb2.SeekPosition(newest=ab_pb2.SeekNewest())
 
 
 def seek_oldest() -> ab_pb2.SeekPosition:
+    """Return the `SeekPosition` that selects the oldest block in a request for blocks."""
     return ab_pb2.SeekPosition(oldest=ab_pb2.SeekOldest())
 
 
 def seek_next_commit() -> ab_pb2.SeekPosition:
+    """Return the `SeekPosition` that selects the next block to be committed in a request for blocks."""
     return ab_pb2.SeekPosition(next_commit=ab_pb2.SeekNextCommit())
 
 
@@ -149,16 +153,18 @@ class UnpackedTransaction:
 
     @property
     def response_payload_bytes(self) -> bytes:
+        """The serialised `ProposalResponsePayload`, exactly as the endorsers signed it."""
         data: bytes = self.action_payload.action.proposal_response_payload
         return data
 
     @property
     def endorsements(self) -> list[proposal_response_pb2.Endorsement]:
+        """The transaction's endorsements, each with an endorser's identity and signature."""
         return list(self.action_payload.action.endorsements)
 
     @property
     def spec(self) -> chaincode_pb2.ChaincodeSpec:
-        """The invocation that was endorsed, parsed when asked for: a validator does not need it.
+        """The chaincode name and arguments that the transaction called. They are parsed only on request.
 
         Raises:
             MalformedMessage: It cannot be parsed.

@@ -14,7 +14,7 @@ class MalformedMessage(ValueError):  # noqa: N818 -- what it is, not that it is 
 
 
 def unmarshal(message_type: type[_Message], data: bytes) -> _Message:
-    """Parse ``data``.
+    """Parse bytes as a protobuf message of the given class.
 
     Raises:
         MalformedMessage: The bytes are not a ``message_type``.

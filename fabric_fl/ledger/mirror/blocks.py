@@ -69,7 +69,7 @@ class CopiedBlock:
 
 
 def read_block(block: common_pb2.Block, chaincode: str) -> CopiedBlock:
-    """Take a chaincode's calls out of a block.
+    """Parse a Fabric block into its hashes and the valid transactions that wrote to one chaincode's state.
 
     Raises:
         MalformedMessage: A valid transaction cannot be read.
@@ -82,7 +82,7 @@ def read_block(block: common_pb2.Block, chaincode: str) -> CopiedBlock:
             if code == transaction_pb2.VALID:
                 envelope = unpack_envelope(data)
                 if envelope.channel_header.type == common_pb2.ENDORSER_TRANSACTION:
-                    calls += _calls(envelope, chaincode)
+                    calls += _parse_writing_call(envelope, chaincode)
     return CopiedBlock(
         number=block.header.number,
         hash=block_header_hash(block.header),
@@ -92,7 +92,8 @@ def read_block(block: common_pb2.Block, chaincode: str) -> CopiedBlock:
     )
 
 
-def _calls(envelope: UnpackedEnvelope, chaincode: str) -> Iterable[Call]:
+def _parse_writing_call(envelope: UnpackedEnvelope, chaincode: str) -> Iterable[Call]:
+    """Yield the signer, endorsers and writes of a transaction, or nothing if it did not write to this chaincode."""
     transaction = unpack_transaction(envelope.payload.data)
     action = transaction.chaincode_action
     writes = {
@@ -106,13 +107,15 @@ def _calls(envelope: UnpackedEnvelope, chaincode: str) -> Iterable[Call]:
     event = unmarshal(chaincode_event_pb2.ChaincodeEvent, action.events)
     about = _event_subject(event.payload)
     time = envelope.channel_header.timestamp
-    creator = _identity(envelope.signature_header.creator)
+    creator = _msp_id_and_common_name(envelope.signature_header.creator)
     yield Call(
         transaction=envelope.channel_header.tx_id,
         function=event.event_name,
         msp_id=creator[0],
         name=creator[1],
-        endorsers=tuple(sorted({_identity(endorsement.endorser)[0] for endorsement in transaction.endorsements})),
+        endorsers=tuple(
+            sorted({_msp_id_and_common_name(endorsement.endorser)[0] for endorsement in transaction.endorsements})
+        ),
         time_ms=time.seconds * 1000 + time.nanos // 1_000_000,
         task=about.get("task"),
         round=about.get("round"),
@@ -121,7 +124,7 @@ def _calls(envelope: UnpackedEnvelope, chaincode: str) -> Iterable[Call]:
 
 
 def _event_subject(payload: bytes) -> dict[str, Any]:
-    """Return the task and round that an event names; the contract of another version may say it otherwise."""
+    """Decode a chaincode event's payload, which names a task and round. An unreadable payload gives an empty dict."""
     try:
         value = canonical.decode(payload) if payload else {}
     except FLError:
@@ -129,8 +132,11 @@ def _event_subject(payload: bytes) -> dict[str, Any]:
     return value if isinstance(value, dict) else {}
 
 
-def _identity(serialized: bytes) -> tuple[str, str]:
-    """Return MSP id and common name; the channel has judged the certificate already."""
+def _msp_id_and_common_name(serialized: bytes) -> tuple[str, str]:
+    """Return the MSP ID and common name of a serialized identity, or two empty strings if it cannot be parsed.
+
+    The certificate is not validated, because the channel has done that already.
+    """
     try:
         identity = Identity.deserialize(serialized)
     except InvalidIdentity:

@@ -33,7 +33,9 @@ _CATCH_UP_S = 0.2
 def followed_ledger(
     network: Network, chaincode: str, caller: Caller, mirror: Mirror, signed: Callable[[str], SignedCall] | None = None
 ) -> Iterator[FLLedger]:
-    """Keep the mirror up to date, and yield a ledger client that reads from it. The client is not thread-safe.
+    """Keep a local copy of the ledger up to date, and yield a client that reads task status from that copy.
+
+    The client is not thread-safe.
 
     Args:
         network: The channel.
@@ -53,6 +55,8 @@ def followed_ledger(
 
 
 class _FollowedContract:
+    """A contract client that answers task status queries from the local ledger copy, and sends the rest to the peer."""
+
     def __init__(self, network: Network, chaincode: str, caller: Caller, mirror: Mirror) -> None:
         self._network, self._caller, self._mirror = network, caller, mirror
         self._peer = RetryingContract(network.contract(chaincode), PATIENCE)
@@ -64,7 +68,7 @@ class _FollowedContract:
         self._status: tuple[object, bytes] = (None, b"")  # The copy's last answer, after its height and arguments.
 
     def note(self, following: MirrorProgress) -> None:
-        """Record the mirror's progress."""
+        """Record how many blocks the local ledger copy has, and whether it is current enough to answer queries."""
         with self._changed:
             before, self._following = self._following, following
             has_advanced = not (before.problem or following.problem) and following.height == before.height + 1
@@ -72,10 +76,11 @@ class _FollowedContract:
             self._changed.notify_all()
 
     def hear(self, height: int) -> None:
-        """Note that the ledger has at least so many blocks."""
+        """Record the ledger height that a chaincode event showed, which the local copy must reach before it is used."""
         self._heard = height
 
     def submit(self, name: str, /, *args: str) -> bytes:
+        """Submit a contract call to the peer. After a gateway error, the next status query rechecks the height."""
         try:
             return self._peer.submit(name, *args)
         except GatewayError:
@@ -83,15 +88,17 @@ class _FollowedContract:
             raise
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
+        """Answer a task status query from the local ledger copy if it is current. The peer answers all others."""
         if name == _STATUS:
             # A rejection can come from records of a newer contract, which the peer's own contract can read.
             with suppress(FLError, GatewayError, sqlite3.Error):
-                if (answer := self._from_copy(args)) is not None:
+                if (answer := self._status_from_mirror(args)) is not None:
                     return answer
             self._answered = None
         return self._peer.evaluate(name, *args)
 
-    def _from_copy(self, args: Sequence[str]) -> bytes | None:
+    def _status_from_mirror(self, args: Sequence[str]) -> bytes | None:
+        """Compute a task's status from the local ledger copy, or return None if the copy may be out of date."""
         if not self._is_live:
             return None
         needed = max(self._heard, self._peer.height)
@@ -126,4 +133,5 @@ class _Events:
             yield event
 
     def close(self) -> None:
+        """End the underlying stream of chaincode events."""
         self._events.close()

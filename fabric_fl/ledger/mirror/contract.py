@@ -24,21 +24,25 @@ class MirrorState:
         self._reading = reading
 
     def get(self, key: str) -> bytes | None:
+        """Return a key's value from the local ledger copy, or None if it has none."""
         return self._reading.get(key)
 
     def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
+        """Return the values of several keys from the local ledger copy, in order, with None for missing keys."""
         return [self.get(key) for key in keys]
 
     def put(self, key: str, value: bytes) -> None:
-        pass
+        """Discard a write, because the contract must not change the local ledger copy."""
 
     def delete(self, key: str) -> None:
-        pass
+        """Discard a deletion, because the contract must not change the local ledger copy."""
 
     def scan(self, start: str, end: str) -> Entries:
+        """Yield the keys and values of the local ledger copy with start <= key < end, in key order."""
         yield from self._reading.scan(start, end)
 
     def history(self, key: str) -> Modifications:
+        """Raise an error, because the local ledger copy does not keep earlier values of a key."""
         raise FLError("FL-RECORD-UNKNOWN", f"the copy keeps no history of {key}; the ledger does")
 
 
@@ -46,14 +50,17 @@ class _KnownState(MirrorState):
     """The copy's records without fields that a newer contract added. This program's contract would reject those."""
 
     def get(self, key: str) -> bytes | None:
+        """Return a key's record without the fields that only a newer contract knows, or None if it has no record."""
         value = super().get(key)
-        return None if value is None else self._known(key, value)
+        return None if value is None else self._drop_unknown_fields(key, value)
 
     def scan(self, start: str, end: str) -> Entries:
-        yield from ((key, self._known(key, value)) for key, value in super().scan(start, end))
+        """Yield the keys and records with start <= key < end, without the fields that only a newer contract knows."""
+        yield from ((key, self._drop_unknown_fields(key, value)) for key, value in super().scan(start, end))
 
     @staticmethod
-    def _known(key: str, value: bytes) -> bytes:
+    def _drop_unknown_fields(key: str, value: bytes) -> bytes:
+        """Re-encode a ledger record without the fields that only a newer contract knows."""
         kind = KINDS.get(key.partition("/")[0])
         return value if kind is None else decoded(kind, value).encode()
 
@@ -71,20 +78,22 @@ class MirrorContract:
         self._caller = caller
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
-        """Return what the contract answers, or would answer to a call that writes.
+        """Run a contract function on the local ledger copy and return its result, discarding any writes.
 
         Raises:
             LedgerRefused: The contract rejects the call.
         """
         if isinstance(self._mirror, Snapshot):
-            return self._dispatch(self._mirror, name, args)
+            return self._run_on_snapshot(self._mirror, name, args)
         with self._mirror.reading() as reading:
-            return self._dispatch(reading, name, args)
+            return self._run_on_snapshot(reading, name, args)
 
     def submit(self, name: str, /, *args: str) -> bytes:
+        """Raise `LedgerRefused`, because the local ledger copy is read-only."""
         raise LedgerRefused("FL-FUNCTION-UNKNOWN", f"{name} cannot be submitted to a copy of the ledger")
 
-    def _dispatch(self, reading: Snapshot, name: str, args: Sequence[str]) -> bytes:
+    def _run_on_snapshot(self, reading: Snapshot, name: str, args: Sequence[str]) -> bytes:
+        """Run a contract function on a snapshot of the ledger copy, allowing for records from a newer contract."""
         try:
             try:
                 return dispatch(MirrorState(reading), self._caller, name, args).payload
@@ -106,29 +115,34 @@ class _SnapshotLedger(FLLedger):
         self._reading = reading
 
     def find_task(self, task: str) -> Task | None:
+        """Return the task with this ID from the snapshot, or None if there is none."""
         value = self._reading.get(Task.key_of(task))
         return None if value is None else decoded(Task, value)
 
     def task(self, task: str) -> Task:
+        """Return the task with this ID from the snapshot, or raise `LedgerRefused` if there is none."""
         return self.find_task(task) or super().task(task)
 
     def head(self, task: str) -> Head:
+        """Return a task's state, and the number and digest of its newest model, from the snapshot."""
         value = self._reading.get(Head.key_of(task))
         return super().head(task) if value is None else decoded(Head, value)
 
     def created_ms(self, task: str) -> int:
+        """Return when a task was created, in milliseconds since 1970, or 0 if the snapshot lacks that transaction."""
         # The plus makes SQLite search the calls that create tasks, and not all calls of this task.
         rows = self._reading.rows("SELECT time_ms FROM call WHERE function = 'tasks:Create' AND +task = ?", task)
         return int(rows[0][0] or 0) if rows else 0
 
     def scores(self, task: str) -> ScoreBoard:
+        """Return the contribution scores of a task's trainers in each round, computed once per snapshot."""
         if task not in self._reading.scores:
             self._reading.scores[task] = score_board(MirrorState(self._reading), self.task(task).id)
         return self._reading.scores[task]
 
 
 def mirrored_ledger(mirror: Mirror | Snapshot, caller: Caller | None = None) -> FLLedger:
-    """Return a read-only ledger client on the mirror, with the same interface as one on a network.
+    """Return a read-only ledger client that answers from the local SQLite copy instead of a peer.
 
     Args:
         mirror: The mirror, or a snapshot of it.

@@ -48,13 +48,16 @@ class Snapshot:
         self.scores: dict[str, ScoreBoard] = {}  # By task. They are slow to read, and a page needs them several times.
 
     def rows(self, query: str, *values: Any) -> list[Any]:
+        """Run an SQL query with these parameter values on the snapshot, and return all its rows."""
         return self._connection.execute(query, values).fetchall()
 
     def meta(self, name: str) -> Any:
+        """Return a metadata value of the local ledger copy, such as "height" or "genesis", or None if it is not set."""
         rows = self.rows("SELECT value FROM meta WHERE name = ?", name)
         return rows[0][0] if rows else None
 
     def get(self, key: str) -> bytes | None:
+        """Return the bytes of the ledger record under a key, or None if there is none."""
         rows = self.rows("SELECT value FROM record WHERE key = ?", key)
         return rows[0][0] if rows else None
 
@@ -65,7 +68,7 @@ class Snapshot:
         )
 
     def newest(self, start: str, end: str, limit: int) -> list[Any]:
-        """Return the last records of a range, the last one first, as JSON."""
+        """Return up to `limit` records with start <= key < end as parsed JSON, in descending key order."""
         rows = self.rows(
             "SELECT value FROM record WHERE key >= ? AND key < ? ORDER BY key DESC LIMIT ?", start, end, limit
         )
@@ -84,32 +87,32 @@ class Mirror:
 
     @classmethod
     def of(cls, organisation: Path) -> Self:
-        """Return the copy in an organisation's folder, which its jobs and its web interface share."""
+        """Return the SQLite ledger copy in an organisation's folder, which its jobs and its web interface share."""
         return cls(organisation / "coordinator" / "ledger.sqlite")
 
     def prepare(self) -> None:
         """Create the database, or rebuild it if it is corrupt or has another schema version."""
         self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         try:
-            with self._writing() as connection:
+            with self._write_transaction() as connection:
                 if connection.execute("PRAGMA user_version").fetchone()[0] != SCHEMA:
-                    _rebuild(connection)
+                    _drop_and_recreate_tables(connection)
         except sqlite3.DatabaseError as error:
             if isinstance(error, sqlite3.OperationalError):
                 raise  # deleting the file would not fix a full disk or missing permissions
             self.delete()
-            with self._writing() as connection:
-                _rebuild(connection)
+            with self._write_transaction() as connection:
+                _drop_and_recreate_tables(connection)
 
     def delete(self) -> None:
-        """Remove the file; the next `prepare` begins anew."""
+        """Delete the SQLite database file and its write-ahead log. The next `prepare` creates an empty database."""
         for suffix in ("", "-wal", "-shm"):
             self.path.with_name(self.path.name + suffix).unlink(missing_ok=True)
 
     def empty(self) -> None:
-        """Delete all contents, because they turned out to belong to another channel."""
-        with self._writing() as connection:
-            _rebuild(connection)
+        """Delete all contents of the local ledger copy, for example because they belong to another channel."""
+        with self._write_transaction() as connection:
+            _drop_and_recreate_tables(connection)
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[Snapshot]:
@@ -137,24 +140,24 @@ class Mirror:
             connection.close()
 
     def height(self) -> int:
-        """Return how many blocks are copied."""
+        """Return the number of ledger blocks that have been copied to the local database."""
         with self.reading() as reading:
             return reading.height
 
     def apply(self, block: CopiedBlock) -> bool:
-        """Copy the next block; return False, and change nothing, where it is not the next one.
+        """Apply a block's writes to the local ledger copy. Return False and change nothing unless it is the next block.
 
         Raises:
             ForeignBlock: It follows another block than the one that was copied last.
         """
-        with self._writing() as connection:
+        with self._write_transaction() as connection:
             meta = dict(connection.execute("SELECT name, value FROM meta WHERE name IN ('height', 'tip')").fetchall())
             if meta.get("height", 0) != block.number:
                 return False
             if block.number and meta["tip"] != block.previous:
                 raise ForeignBlock(f"block {block.number} does not follow what was copied")
             for position, call in enumerate(block.calls):
-                _apply(connection, block.number, position, call)
+                _store_call_and_writes(connection, block.number, position, call)
             entries: dict[str, Any] = {"height": block.number + 1, "tip": block.hash}
             if block.number == 0:
                 entries["genesis"] = block.hash
@@ -164,7 +167,8 @@ class Mirror:
         return True
 
     @contextlib.contextmanager
-    def _writing(self) -> Iterator[sqlite3.Connection]:
+    def _write_transaction(self) -> Iterator[sqlite3.Connection]:
+        """Yield an SQLite connection in a write transaction, which is committed unless the context raises."""
         connection = sqlite3.connect(self.path, isolation_level=None, timeout=30)
         try:
             connection.execute("PRAGMA journal_mode=WAL")
@@ -180,7 +184,7 @@ class ForeignBlock(ValueError):  # noqa: N818 -- what it is
     """A block of another chain than the one that was copied."""
 
 
-def _rebuild(connection: sqlite3.Connection) -> None:
+def _drop_and_recreate_tables(connection: sqlite3.Connection) -> None:
     tables = connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
     for (name,) in tables:
         connection.execute(f'DROP TABLE "{name}"')
@@ -189,7 +193,8 @@ def _rebuild(connection: sqlite3.Connection) -> None:
     connection.execute(f"PRAGMA user_version = {SCHEMA}")
 
 
-def _apply(connection: sqlite3.Connection, block: int, position: int, call: Call) -> None:
+def _store_call_and_writes(connection: sqlite3.Connection, block: int, position: int, call: Call) -> None:
+    """Insert a contract call into the SQLite ledger copy, and apply its writes to the records and their indexes."""
     connection.execute(
         "INSERT INTO call VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         (

@@ -25,10 +25,12 @@ _WATCH_INTERVAL_S = 20.0  # seconds after which a ledger that sends no blocks is
 class Blocks(Protocol):
     """The source of blocks: a channel (`hlf.gateway.network.Network`)."""
 
-    def height(self) -> int: ...
+    def height(self) -> int:
+        """Return the number of blocks in the channel's ledger."""
+        ...
 
     def block_events(self, *, start_block: int | None = None) -> Any:
-        """Return blocks as they are committed; closeable from another thread."""
+        """Return a stream of blocks from `start_block` on, as they are committed. Any thread may close it."""
         ...
 
 
@@ -78,11 +80,12 @@ class Follower:
         self._is_quiet = is_quiet
         self._closed = threading.Event()
         self._blocks: Any = None
-        self._thread = threading.Thread(target=self._run, name="ledger", daemon=True)
-        self._watcher = threading.Thread(target=self._watch, name="ledger watch", daemon=True)
+        self._thread = threading.Thread(target=self._copy_blocks_with_retry, name="ledger", daemon=True)
+        self._watcher = threading.Thread(target=self._watch_peer, name="ledger watch", daemon=True)
         self.following = MirrorProgress(since=time.time())
 
     def start(self) -> None:
+        """Start the background threads that copy blocks to the local database and check that the peer responds."""
         self._thread.start()
         self._watcher.start()
 
@@ -93,15 +96,17 @@ class Follower:
             blocks.close()
 
     def close(self) -> None:
+        """Stop copying blocks, and wait up to five seconds for the background thread to end."""
         self._closed.set()
         self.renew()
         if self._thread.is_alive():
             self._thread.join(5)
 
-    def _run(self) -> None:
+    def _copy_blocks_with_retry(self) -> None:
+        """Copy blocks to the local database until closed, reporting each failure and reconnecting after a pause."""
         while not self._closed.is_set():
             try:
-                self._follow()
+                self._copy_block_stream()
             except ForeignBlock as error:
                 _log.warning("%s: the copy is rebuilt", error)
                 self._mirror.empty()
@@ -114,8 +119,8 @@ class Follower:
                     self._update_progress(problem=said[0], remedy=said[1])
                     self._closed.wait(_REFUSED_PAUSE if _is_refusal(error) else _PAUSE)
 
-    def _watch(self) -> None:
-        """Close the stream if the ledger stops responding: it would otherwise retry silently for minutes."""
+    def _watch_peer(self) -> None:
+        """Poll the peer, and close the block stream if it does not respond: the stream would retry for minutes."""
         while not self._closed.wait(_WATCH_INTERVAL_S):
             if self.following.problem:
                 continue  # the other thread tries already
@@ -124,9 +129,10 @@ class Follower:
             except FabricFLError:
                 self.renew()
 
-    def _follow(self) -> None:
+    def _copy_block_stream(self) -> None:
+        """Copy the peer's new blocks to the local database, until the stream ends or the database is deleted."""
         self._mirror.prepare()
-        self._check_channel()
+        self._check_genesis_block()
         start, end = self._mirror.height(), self._network.height()
         self._update_progress(height=start, behind=max(0, end - start), problem="")
         with self._mirror.kept_open(), self._network.block_events(start_block=start) as blocks:
@@ -145,8 +151,8 @@ class Follower:
                     _log_calls(copied)
                 self._update_progress(height=copied.number + 1, behind=max(0, end - copied.number - 1), problem="")
 
-    def _check_channel(self) -> None:
-        """Empty a copy of another channel, such as of a network that was deleted and made again."""
+    def _check_genesis_block(self) -> None:
+        """Raise `ForeignBlock` if the local copy has another genesis block, as after a network was recreated."""
         with self._mirror.reading() as reading:
             genesis = reading.meta("genesis")
         if genesis is None:
@@ -160,6 +166,7 @@ class Follower:
                 raise ForeignBlock("the channel has another first block")
 
     def _update_progress(self, **changes: Any) -> None:
+        """Update the copy's height, lag or current problem in `following`, and notify the listener of any change."""
         now = replace(self.following, **({"remedy": ""} | changes))
         if now.problem != self.following.problem:
             now = replace(now, since=time.time())
@@ -169,11 +176,12 @@ class Follower:
 
 
 def _is_refusal(error: Exception) -> bool:
-    """Return whether the peer will refuse the blocks again, and log a warning each time, until an operator acts."""
+    """Return whether the peer lacks the requested blocks or denies access to them, so that a quick retry is futile."""
     return isinstance(error, BlockMissing) or (isinstance(error, EventsError) and "FORBIDDEN" in error.message)
 
 
 def _log_calls(block: CopiedBlock) -> None:
+    """Log the caller and function of each contract call in a block."""
     for call in block.calls:
         about = {"task": call.task, "round": call.round, "function": call.function}
         _log.info(

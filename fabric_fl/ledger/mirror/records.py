@@ -1,4 +1,4 @@
-"""Typed records from the copy's bytes, also if a newer contract wrote them."""
+"""Decode typed records from the local ledger copy, ignoring fields that only a newer contract knows."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A task's score board from the copy, without decoding its earlier rounds again at each reading.
+"""Compute a task's score board from the local ledger copy, caching the decoded records between queries.
 
 The contract's own function makes the board. Only the decoding of records is cached, and a cached record is used only
 while the copy has the same bytes. So the board is also correct after the copy was rebuilt, or for another ledger.
@@ -24,13 +24,13 @@ _TASKS = 8
 
 
 def score_board(state: State, task: str) -> ScoreBoard:
-    """Return what `scores:List` answers about a task that exists."""
+    """Return the contribution scores of an existing task's trainers in each round, using cached records."""
     return list_task(_CachingReader(state, _cache_of(task)), task)
 
 
 @lru_cache(_TASKS)
 def _cache_of(_task: str) -> dict[str, tuple[bytes, Any]]:
-    """Return a task's cache: for each key, the bytes that were last read and their record."""
+    """Return a task's cache of decoded ledger records, which maps each key to its last bytes and their record."""
     return {}
 
 
@@ -42,10 +42,12 @@ class _CachingReader(Reader):
         self._cache = cache
 
     def get(self, kind: type[R], *key: str | int) -> R | None:
+        """Return the decoded ledger record of this kind and key, or None, reusing earlier decodings."""
         value = self.value(kind.key_of(*key))
         return None if value is None else decoded(kind, value)
 
     def scan(self, kind: type[R], *beginning: str | int) -> Iterator[R]:
+        """Yield the ledger records of a kind whose keys have this prefix, decoding only those that have changed."""
         for key, value in self.scan_from(*key_range(kind, *beginning)):
             cached = self._cache.get(key)
             if cached is None or cached[0] != value:

@@ -179,7 +179,7 @@ def test_a_peer_that_lacks_the_blocks_is_not_asked_every_second(tmp_path, monkey
     follower, pauses = Follower(Peer(2, 4), "fl", Mirror(tmp_path / "copy.sqlite")), []
     monkeypatch.setattr(follower._closed, "wait", lambda seconds: (pauses.append(seconds), follower._closed.set()))
 
-    follower._run()
+    follower._copy_blocks_with_retry()
 
     assert pauses == [60]
 

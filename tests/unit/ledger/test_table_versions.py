@@ -8,7 +8,7 @@ import pytest
 from test_ledger_differencing import FOUR, task
 
 from fabric_fl.ledger.differencing import ExposedUpdate
-from fabric_fl.ledger.table_versions import TableVersions, _reads
+from fabric_fl.ledger.table_versions import TableVersions, _can_isolate_member
 
 THREE = FOUR[:3]
 
@@ -65,6 +65,6 @@ def test_readability_of_an_update_matches_the_linear_algebra_oracle():
         _, singular, rows = np.linalg.svd(matrix[:, others].T)  # the weights with which all others vanish
         weights = rows[int((singular > 1e-9).sum()) :]
         tells = bool(len(weights) and own and np.abs(weights @ matrix[:, own]).max() > 1e-9)
-        assert _reads(sums, FOUR[0], known) == tells
+        assert _can_isolate_member(sums, FOUR[0], known) == tells
         answers.add(tells)
     assert answers == {True, False}

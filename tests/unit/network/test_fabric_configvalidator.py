@@ -11,7 +11,7 @@ from hypothesis import assume, given
 
 from fabric_fl.network import NetworkError
 from fabric_fl.network.fabric.configupdate import update
-from hlf.channel.configvalidator import ConfigUpdateRefused, _group, _updated
+from hlf.channel.configvalidator import ConfigUpdateRefused, _authorise_and_merge_update, _unflatten_group
 
 ROOT = ("Channel",)
 
@@ -41,8 +41,8 @@ class Asked(SimpleNamespace):
 @given(TREES, TREES)
 def test_an_update_gives_what_fabrics_rules_give(before: Group, after: Group) -> None:
     wanted = delta(before, after)
-    elements = _updated(Asked(before), wanted, [])
-    assert _group(elements, ROOT) == applied(before, wanted.read_set, wanted.write_set)
+    elements = _authorise_and_merge_update(Asked(before), wanted, [])
+    assert _unflatten_group(elements, ROOT) == applied(before, wanted.read_set, wanted.write_set)
 
 
 @given(TREES, TREES, TREES)
@@ -51,8 +51,8 @@ def test_an_update_of_another_configuration_is_refused_or_changes_only_what_it_r
 ) -> None:
     wanted = delta(before, after)
     try:
-        elements = _updated(Asked(other), wanted, [])
-        changed = _group(elements, ROOT)
+        elements = _authorise_and_merge_update(Asked(other), wanted, [])
+        changed = _unflatten_group(elements, ROOT)
     except ConfigUpdateRefused:
         return
     assert changed == applied(other, wanted.read_set, wanted.write_set)
@@ -61,12 +61,12 @@ def test_an_update_of_another_configuration_is_refused_or_changes_only_what_it_r
 @given(TREES, TREES)
 def test_each_changed_element_is_checked_against_its_mod_policy(before: Group, after: Group) -> None:
     wanted, asked = delta(before, after), Asked(before)
-    _updated(asked, wanted, [])
+    _authorise_and_merge_update(asked, wanted, [])
     changed = changed_elements(before, applied(before, wanted.read_set, wanted.write_set), "/Channel")
     assert set(asked.policies) == set(changed)
     if changed:
         with pytest.raises(ConfigUpdateRefused, match="is not satisfied by nobody"):
-            _updated(Asked(before, satisfied=False), wanted, [])
+            _authorise_and_merge_update(Asked(before, satisfied=False), wanted, [])
 
 
 def changed_elements(before: Group, after: Group, path: str) -> list[str]:
@@ -88,7 +88,7 @@ def test_versions_that_do_not_follow_are_refused(versions: tuple[int, int]) -> N
     group = Group(mod_policy="Admins")
     read, written = Group(version=versions[0]), Group(version=versions[1], mod_policy="Admins")
     with pytest.raises(ConfigUpdateRefused):
-        _updated(Asked(group), configtx_pb2.ConfigUpdate(read_set=read, write_set=written), [])
+        _authorise_and_merge_update(Asked(group), configtx_pb2.ConfigUpdate(read_set=read, write_set=written), [])
 
 
 @pytest.mark.parametrize("kind", ["values", "policies", "groups"])
@@ -96,4 +96,6 @@ def test_new_element_without_a_mod_policy_is_rejected(kind: str) -> None:
     written = Group(version=1, mod_policy="Admins")
     getattr(written, kind)["new"].version = 0
     with pytest.raises(ConfigUpdateRefused, match="nobody may ever change"):
-        _updated(Asked(Group(mod_policy="Admins")), configtx_pb2.ConfigUpdate(read_set=Group(), write_set=written), [])
+        _authorise_and_merge_update(
+            Asked(Group(mod_policy="Admins")), configtx_pb2.ConfigUpdate(read_set=Group(), write_set=written), []
+        )

@@ -102,7 +102,10 @@ class Study(ABC):
 
     @property
     def secrets(self) -> int:
-        """Return the number of secret bytes that randomise an organisation's digits; see `encoding.py`."""
+        """Return how many secret random bytes an organisation needs to randomise the digits of its totals.
+
+        See `encoding.py`.
+        """
         return (self.width - 1) * self.count
 
     def at_home(self, table: Table, chance: KeyedUniform) -> Study:
@@ -137,7 +140,7 @@ class Study(ABC):
         return {name: np.isin(table.values[name], codes) for name, codes in self.impossible.items()}
 
     def eligible(self, table: Table) -> Table:
-        """Return a table without the records in which the plan calls the outcome impossible."""
+        """Return the table without the records in which, according to the analysis plan, the outcome cannot occur."""
         return table.take(~np.any([*self._ineligible(table).values()], axis=0)) if self.impossible else table
 
     def own_flow(self, table: Table, records: Table, held_out: Table | None = None) -> OwnFlow:
@@ -229,7 +232,7 @@ class Study(ABC):
         return encoding.totals(model, self.organisations, self.width)
 
     def check(self) -> None:
-        """Reject an analysis whose initial counts have fewer than `least` yes or no outcomes in all.
+        """Reject an analysis if the counts taken before the task show too few records with, or without, the outcome.
 
         Raises:
             StudyError: FL-DATA-TOO-FEW.
@@ -277,7 +280,7 @@ class Study(ABC):
 
 
 def impossible_levels(terms: DataSpec) -> dict[str, list[int]]:
-    """Return by column the codes of the levels in which the plan calls the outcome impossible.
+    """Return, by column, the codes of the levels in which the analysis plan says that the outcome cannot occur.
 
     Raises:
         StudyError: The schema lacks such a column or level, or nobody would be left to compare.
@@ -295,7 +298,7 @@ def impossible_levels(terms: DataSpec) -> dict[str, list[int]]:
 
 
 def require_records(terms: DataSpec, columns: Iterable[Term], smallest: int) -> None:
-    """Reject a regression for which fewer than `least` records were counted for each of its columns.
+    """Reject a regression that has fewer records per predictor than the schema's minimum cell size, `least`.
 
     Args:
         terms: The task's terms. Nothing is rejected before they have initial counts.

@@ -69,7 +69,10 @@ class MultiRoundStudy(Study):
 
     @property
     def secrets(self) -> int:
-        """Return the number of secret bytes that randomise an organisation's digits; see `encoding.py`."""
+        """Return how many secret random bytes an organisation needs to randomise the digits of its totals.
+
+        See `encoding.py`.
+        """
         return (self.width - 1) * (self.max_totals + self.flow_count)
 
     def pack_update(self, shared_state: Float64, combined: encoding.Integers) -> encoding.Integers:
@@ -112,7 +115,7 @@ class MultiRoundStudy(Study):
         return np.asarray(combined // self.organisations)
 
     def follows(self, before: Model | None, model: Model) -> bool:
-        """Return whether a model holds the shared state that follows from the model before it."""
+        """Return whether the state that organisations wrote into `model` matches the previous round's result."""
         try:
             return self.unpack_model(model)[0].tobytes() == self.expected_state(before).tobytes()
         except StudyError:

@@ -146,7 +146,7 @@ class Analysis(ABC):
 
     @cached_property
     def outcome(self) -> str:
-        """Return what the target is called in a sentence."""
+        """Return the name of the outcome column as it is written in a sentence."""
         return as_words(self.target.name)
 
     @abstractmethod
@@ -175,7 +175,7 @@ class Analysis(ABC):
 
     @property
     def ineligible(self) -> str:
-        """Return whom the plan excludes, as a clause without a full stop; "" if nobody."""
+        """Return a clause that says which people the plan excludes because the outcome cannot occur; "" if none."""
         columns = ((self.terms.schema.column(name), levels) for name, levels in self.plan.impossible.items())
         who = " or ".join(with_level(column, level) for column, levels in columns for level in levels)
         return who and f"people {who} are excluded, because {self.outcome} is impossible in them"

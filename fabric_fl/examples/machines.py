@@ -190,7 +190,7 @@ def logs_of(seed: int) -> list[History]:
 
 
 def write_files(home: Path) -> list[Path]:
-    """Write the plants' logs and the task's file, to learn the rule on a network; return all of them."""
+    """Write the plants' logs and the task file for running the example on a network, and return their paths."""
     home.mkdir(parents=True, exist_ok=True)
     files = []
     for plant, days in zip(PLANTS, logs_of(0), strict=True):

@@ -23,7 +23,7 @@ def network() -> Any:
 
 
 def dataset(file: str, kind: str) -> Any:
-    """Read a clinic's scans `[n, 1, 8, 8]` and what they show: those to train on (""), or those held out."""
+    """Load a clinic's scans `[n, 1, 8, 8]` and labels: training data if `kind` is "", held-out data if "_holdout"."""
     with np.load(file) as arrays:
         return TensorDataset(*(torch.from_numpy(arrays[name + kind]) for name in ("x", "y")))
 
@@ -39,7 +39,7 @@ def train(net: Any, data: Any, epochs: int, learning_rate: float) -> None:
 
 
 def main(organisation: str, file: str) -> None:
-    """Take part until the task ends, and keep the common network."""
+    """Take part in the task until it ends, and save the common model's weights beside the data file."""
     data = dataset(file, "")
 
     def fit(net: Any, job: Any) -> None:

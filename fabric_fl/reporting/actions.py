@@ -126,7 +126,7 @@ def actions_to_offer(
 
 
 def _choice(function: str, task: str, about: Mapping[str, Any]) -> tuple[str, str, tuple[Button, ...]]:
-    """Return what there is to decide, in words, and the command and the buttons that do it."""
+    """Return the description, command and web buttons for a pending ledger action that a person must decide."""
     if function == "validators:Vote":
         who, q = about["validators"], str(about["q"])
         agree = Button("Agree", "elect", {"task": task, "validators": " ".join(who), "q": q})

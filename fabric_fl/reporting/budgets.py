@@ -48,7 +48,10 @@ def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[s
 
 
 def _running(ledger: FLLedger, task: Task) -> list[tuple[Task, dict[str, int]]]:
-    """Return the running tasks that use the same privacy budgets, each with the last model charged per trainer."""
+    """Return the running tasks that spend the same privacy budgets as this task, each with what it has charged.
+
+    The charge is the number of the last model charged to each trainer.
+    """
     running = {head.task for head in ledger.records(Head, {"status": RUNNING})}
     return [
         (other, {charge.participant: charge.j for charge in ledger.records(Charge, {"task": other.id})})

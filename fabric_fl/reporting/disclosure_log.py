@@ -108,7 +108,10 @@ def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure
 
 
 def by_history(ledger: FLLedger) -> Times:
-    """Return a function that reads from the ledger's history when records were written, by the sender's clock."""
+    """Return a function that looks up the first and last time at which some ledger records were written.
+
+    The times are those of the sender's clock.
+    """
 
     def times(records: Sequence[Record]) -> Span | None:
         # those of a task are in the order of its rounds

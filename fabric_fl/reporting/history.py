@@ -1,4 +1,4 @@
-"""A task's committed models, one row each: what was measured of them, and who trained them.
+"""A task's training history: one row per committed model, with its validation metrics and its trainers.
 
 Decisions, such as stopping and the best model, use the median of the validators' figures, which one liar cannot move.
 With uneven organisations the median describes only one of them, so people are shown the mean and the range.
@@ -49,7 +49,7 @@ class RoundMetrics:
 
     @property
     def examples(self) -> int | None:
-        """The held-out records of all validators together; None unless each has revealed its number."""
+        """The total number of held-out records of all validators; None unless each has revealed its number."""
         counts = [figures.examples or 0 for figures in self.validators.values()]
         return sum(counts) if counts and min(counts) > 0 else None
 

@@ -244,7 +244,7 @@ def _by_command(task: Task, organisations: Iterable[str]) -> dict[str, tuple[str
 
 
 def _absence_steps(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], away: frozenset[str]) -> Iterator[Step]:
-    """Yield the creator's step for a task that would wait for ever for organisations that have left or declined."""
+    """Yield a to-do step for a task's creator if the task waits for organisations that have left or declined."""
     task, name = status.task, name_of(status.task)
     left = tuple(who for wait in waits(status) for who in wait.organisations if who in away)
     joins = status.round.status == WAITING
@@ -270,7 +270,7 @@ def _absence_steps(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], a
 
 
 def _continue_without(ledger: FLLedger, task: Task, left: tuple[str, ...], why: str) -> Step:
-    """Return the creator's step that continues a task without some organisations, or else cancels it."""
+    """Return a to-do step for the creator: continue a task without some organisations, or else cancel it."""
     name, following = name_of(task), next_name(ledger, task.id)
     disclosed = disclosure(ledger, task, following, left)
     command = without_command(task, following, left, accept=bool(disclosed))
@@ -289,11 +289,12 @@ def _continue_without(ledger: FLLedger, task: Task, left: tuple[str, ...], why: 
 
 
 def _start_task_command(task: str) -> str:
+    """Return the command line that starts a task without waiting for the trainers that have not joined."""
     return command_line("task", "start", task)
 
 
 def _rejected_update_steps(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
-    """Yield the organisations whose last update was refused: only they can send a better one."""
+    """Yield a to-do step that asks each organisation whose last update was rejected to send a corrected one."""
     if status.finished:
         return
     name = name_of(status.task)
@@ -326,7 +327,7 @@ def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
 
 
 def _uncreated_task_steps(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterator[Step]:
-    """Yield a step for each task whose initial counts are complete, but which has not been created."""
+    """Yield a to-do step to create each task whose preliminary counting task has finished."""
     for counting, head in heads.items():
         name = counted_task(counting)
         if name == counting or name in heads or not head.j:

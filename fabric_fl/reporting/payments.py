@@ -56,7 +56,7 @@ def is_checking_uneven(payments: Mapping[str, Payment]) -> bool:
 
 
 def _for_training(task: Task, settlement: Settlement, included: tuple[str, ...]) -> Mapping[str, int]:
-    """Return a settlement's payments for training. The ledger stores only their sums with those for checking."""
+    """Recompute each organisation's payment for training in a round; the ledger stores only total payments."""
     checking = checking_share(task, settlement.share)
     if not checking or settlement.grades is None:
         return settlement.payments

@@ -1,1 +1,1 @@
-"""Training on tables with a schema: initial counts, benefit and offline reinforcement learning."""
+"""Training on tables: column counts before a task, comparison with local models, and offline reinforcement learning."""

@@ -55,7 +55,7 @@ def describe_counts(schema: Schema, version: int = 1) -> ModelDescription:
 def counting_spec(
     spec: Mapping[str, Any], model: Mapping[str, Any], schema: Schema, version: int = 1
 ) -> dict[str, Any]:
-    """Return what tasks:Create takes for counting the data of the task that `spec` describes.
+    """Return the specification of the preliminary task that counts the columns for the task described by `spec`.
 
     Args:
         spec: The specification of the task whose data is counted.
@@ -205,6 +205,7 @@ def counts_to_send(
 
 
 def _counts_file(folder: Path, schema: Schema, version: int) -> Path:
+    """Return the path of the file in which an organisation saves the counts that it sent for a schema."""
     name = hashlib.sha256(DataSpec(schema).to_text().encode()).hexdigest()
     return folder / (f"{name}.json" if version == 1 else f"{name}-{version}.json")
 

@@ -94,5 +94,5 @@ def _encoded_value(column: Column, value: int) -> list[float]:
 
 
 def _spellings(word: str) -> tuple[str, ...]:
-    """Return the letter cases in which people write a word."""
+    """Return a word's distinct case variants: as given, lower case, upper case and capitalised."""
     return tuple(dict.fromkeys((word, word.lower(), word.upper(), word.capitalize())))

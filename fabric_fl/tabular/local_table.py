@@ -29,7 +29,7 @@ from fabric_fl.tabular.holdout_registry import FirstSchemas
 
 
 def needs_log_error() -> DataError:
-    """Return the error for an organisation that has brought a table or arrays instead of a log."""
+    """Return the error for a reinforcement learning task that was given a table or arrays instead of a log."""
     return DataError(
         "this task learns a rule for decisions from logs",
         code="FL-DATA-TYPE",

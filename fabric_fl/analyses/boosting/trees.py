@@ -159,7 +159,7 @@ class Trees(Study):
 
     @property
     def count(self) -> int:
-        """Return how many totals an organisation sends."""
+        """Return how many integers an organisation sends per round: the encoded trees, histograms and counts."""
         return self._grown_count + self._own_totals_count
 
     @property
@@ -169,7 +169,10 @@ class Trees(Study):
 
     @property
     def secrets(self) -> int:
-        """Return the number of secret bytes that randomise an organisation's digits; see `encoding.py`."""
+        """Return how many secret random bytes an organisation needs to randomise the digits of its histograms.
+
+        See `encoding.py`.
+        """
         return self._own_totals_count * (self.width - 1)
 
     @cached_property
@@ -183,7 +186,7 @@ class Trees(Study):
         )
 
     def written(self, model: Model) -> tuple[Ensemble, Integers]:
-        """Return the trees that were grown before a committed model's round, and that round's combined histograms.
+        """Decode a committed model into the trees grown before its round, and that round's summed histograms.
 
         Raises:
             StudyError: The organisations wrote different trees (FL-MODEL-TREES).
@@ -335,7 +338,10 @@ class Trees(Study):
         return merge_small_bins(sums, self.terms.schema.least)
 
     def _counted_nodes(self, splits: Integers, binned: Integers, depth: int) -> Integers:
-        """Return the node in which each record is counted. A side with too few local records joins the other side."""
+        """Return the tree node in whose histogram each record is counted.
+
+        If a split leaves too few of the organisation's records on one side, they are counted on the other side.
+        """
         node = np.zeros(binned.shape[1], np.int64)
         records, least = np.arange(binned.shape[1]), self.terms.schema.least
         for level in range(depth):
@@ -391,7 +397,7 @@ class Trees(Study):
         return (values - center) / scale
 
     def margins_of(self, model: Model | None, table: Table) -> Float64:
-        """Return each record's margin: the predicted log-odds, or a scaled number."""
+        """Return each record's raw prediction: the log-odds, or the standardised value of a numeric target."""
         return np.asarray((self.start + self.margins(self.grown(model), self.binned(table))) * 2.0**-BITS)
 
     def predictions(self, model: Model, table: Table) -> Float64:

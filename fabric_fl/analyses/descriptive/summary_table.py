@@ -165,7 +165,7 @@ def _variable_and_sign(counts: SummaryCounts, column: Column, level: int | None)
 
 
 def _base_share(counts: SummaryCounts, means: Float64, column: Column, level: int) -> float | None:
-    """Return the proportion of a category's largest level, which has no indicator; None for any other level."""
+    """Return the proportion of a category's largest level, as 1 minus the others; None for any other level."""
     kept = _other_level_indices(counts, column, level)
     return None if kept is None else 1 - math.fsum(float(means[place, place]) for place in kept)
 

@@ -104,7 +104,7 @@ def check_model(
 def check_file(
     task: TrainingTask, model: bytes, data: Path, reading: ReadingOptions | None = None
 ) -> tuple[ValidationResult, tuple[str, ...]]:
-    """Run `check_model` on a model's bytes and a file, which can be passed to a separate process.
+    """Validate a serialised model on a table file with `check_model`. The arguments suit a separate process.
 
     Args:
         task: The model's task, which has the schema.

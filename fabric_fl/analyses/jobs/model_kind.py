@@ -57,7 +57,7 @@ def requested_study(kind: str, options: Mapping[str, Any], terms: DataSpec, orga
 
 
 def describe_again(task: Task, organisations: int) -> ModelDescription:
-    """Return the model description that repeats a task's analysis for this number of organisations.
+    """Return the model description for running a task's analysis again, with the given number of organisations.
 
     Raises:
         StudyError: The task is, or may be, from an earlier version that did not record which patients it read.
@@ -82,6 +82,7 @@ def describe_again(task: Task, organisations: int) -> ModelDescription:
 
 
 def _initial_model(study: Study) -> ModelBlob:
+    """Return an analysis's initial model: a single vector of zeros, with room for its encoded totals."""
     return ModelBlob(Tensors.in_order([("sums", np.zeros(study.size, np.float32))]))
 
 
@@ -188,7 +189,7 @@ def _without_version(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def replay_difference(task: Task, before: ModelBlob, after: ModelBlob) -> str:
-    """Return why a round's model cannot follow from the one before it; "" if it can."""
+    """Return, for the audit, why an analysis's model is inconsistent with the previous round's; "" if it is not."""
     study = read_study(task.model.kind, task.model.architecture, DataSpec.from_text(task.data or ""))
     base = before.tensors.flat()
     if study.follows(base if base.any() else None, after.tensors.flat()):

@@ -1,1 +1,1 @@
-"""The `Analysis` of each kind, and the sentences that several kinds share."""
+"""One `Analysis` class per kind of analysis, which describes its plan and result in words, and shared phrases."""

@@ -176,7 +176,7 @@ class ComparativeAnalysis(Analysis):
         return f"{differ} ({p_text(p)}). This is their mean; in some, the direction may be reversed."
 
     def _coverage_caution(self, findings: Findings) -> str:
-        """Return a sentence if risks or means are of fewer people than the rest of the result."""
+        """Return a warning if the compared risks or means cover fewer people than were analysed; otherwise ""."""
         comparison, people = findings.comparison, findings.people or 0
         if comparison is None or comparison.people + findings.organisations >= people:  # Each may round by one.
             return ""

@@ -33,7 +33,7 @@ def several_rows(table: Table) -> Iterator[Question]:
 
 
 def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterator[Question]:
-    """Yield questions about a yes-or-no outcome that never occurs: in the whole table, or in one category.
+    """Yield questions for a table's owner if the yes-no outcome never occurs in the table, or in one category.
 
     Until the others' counts are known, every table without the outcome is asked about, so that none is asked later.
     """
@@ -56,7 +56,7 @@ def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterato
 
 
 def levels_without_outcome(table: Table, name: str) -> dict[str, int]:
-    """Return a column's levels in which ten outcomes are expected and none occurred, each with its records."""
+    """Return the record count of each level of a column in which no outcome occurred, though ten were expected."""
     known, occurred = table.given(table.schema.target), table.values[table.schema.target] == 1
     members = {
         level: known & (table.values[name] == code) for code, level in enumerate(table.schema.column(name).answers)

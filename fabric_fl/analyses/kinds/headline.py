@@ -55,7 +55,7 @@ class Measure:
         return Scale.of_means(estimates, difference, self.unit)
 
     def outcomes(self, findings: Findings) -> int | None:
-        """Return how many records have the rarer outcome, or the event; None for means, or if that is not known."""
+        """Return the number of events, or of records with the rarer binary outcome; None if numeric or unknown."""
         if not self.is_risk or findings.outcomes is None:
             return None
         return findings.outcomes if self.is_timed else min(findings.outcomes, findings.records - findings.outcomes)

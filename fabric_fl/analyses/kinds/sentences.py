@@ -70,7 +70,7 @@ def excludes_zero(estimate: Estimate) -> bool:
 
 
 def both_ways(name: str, ratio: Estimate) -> str:
-    """Return a ratio with its interval, and the same with the two groups exchanged; "" if it has no interval."""
+    """Format a ratio and its inverse, each with its confidence interval; "" if the ratio has no interval."""
     value, low, high = ratio.value, ratio.low, ratio.high
     if not (value and low and high):
         return ""
@@ -180,7 +180,7 @@ class Scale:
 
 
 def _nearer_end(difference: Estimate | None) -> float:
-    """Return how close an interval that excludes 0 comes to it; 0 for other intervals."""
+    """Return the distance from 0 to the nearer end of a confidence interval; 0 if the interval includes 0."""
     if difference is None or not excludes_zero(difference):
         return 0.0
     return min(abs(difference.low or 0.0), abs(difference.high or 0.0))

@@ -335,7 +335,10 @@ class Regression(Study):
         return beta, matrix @ fit.covariance @ matrix.T
 
     def average(self, *, in_units: bool = False) -> Float64:
-        """Return the predictors of the average patient from the initial counts, scaled or in the schema's units."""
+        """Return the predictor values of an average patient, standardised or in the columns' own units.
+
+        The values come from the initial counts.
+        """
         counts = self.terms.counts
 
         def value(factor: Factor) -> float:
@@ -382,7 +385,10 @@ def _times_log(count: float, share: float) -> float:
 
 
 def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
-    """Yield each term's estimate, interval and p-value, per `Term.per` units, or the reason why it has none."""
+    """Yield each term's estimate, interval and p-value as a dict, or the reason why it has no estimate.
+
+    Estimates are per `Term.per` units of the predictor.
+    """
     beta, covariance = study.in_units(fit)
     freedom = float(max(1, fit.records - fit.rank)) if study.kind == LINEAR else None
     critical_value = quantile(freedom)

@@ -252,7 +252,7 @@ def constant(people: int, me: int) -> Parts:
 
 
 def zero_shares(shape: Shape, me: int) -> Parts:
-    """Return the shares of a table of zeros."""
+    """Return this party's secret shares of an all-zero array of the given shape."""
     return [None if part == me else np.zeros(shape, np.uint64) for part in PARTIES]
 
 
@@ -267,7 +267,7 @@ def writers(name: str) -> tuple[int, ...]:
 
 
 def held_share(parts: Parts, party: int) -> UInt64:
-    """Return the share with this index, which this party must hold."""
+    """Return the secret share with the given index; raise `ValueError` if this party does not hold it."""
     part = parts[party]
     if part is None:
         raise ValueError(f"this party lacks part {party}")

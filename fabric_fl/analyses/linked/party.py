@@ -506,7 +506,10 @@ class Party:
         return blocks
 
     def _reach(self, exchange: Exchange, beta: Float64, bits: Sequence[int], reaches: dict[int, int]) -> None:
-        """Exchange each holder's bound on its part of the linear predictor, and store the bounds in `reaches`."""
+        """Exchange each organisation's bound on the size of its part of the linear predictor.
+
+        The bounds are stored in `reaches`, by party.
+        """
         for party, columns in self._columns.items():
             name = f"reach.{party}"
             if party != self._me or self._input is None:

@@ -93,7 +93,10 @@ class Products:
 
     @property
     def points(self) -> tuple[int, int]:
-        """Return the fractional bits for the logistic function and its derivative that keep all sums within 62 bits."""
+        """Return the fixed-point precision, in bits, for predicted probabilities and for their derivatives.
+
+        Both are chosen so that all sums stay within 62 bits.
+        """
         largest = max(int(number) for number in self.numbers.diagonal()[:-1])
         squares, people = _bits_of(largest), _bits_of(self.people)
         return min(18, (62 - -(-(squares + people) // 2)) // 2), min(18, (63 - squares) // 2)

@@ -133,7 +133,7 @@ class Columns:
             yield LeftOut(header, f"dates, used only for {gives}" if gives else "dates", DATE)
 
     def schema(self, names: Collection[str]) -> Schema:
-        """Return the schema with these columns."""
+        """Return the drafted table schema, restricted to the named columns."""
         return parse_schema(
             self._schema_yaml([self.fields[name] for name in self.fields if name in names], self.form.target)
         )
@@ -230,7 +230,7 @@ class Columns:
         return {"name": name, "kind": CATEGORY, "levels": named} if is_distinct else fields
 
     def _range(self, name: str, unit: str) -> tuple[str, str]:
-        """Return the plausible range that the analyst has given; empty texts if there is none, or it is invalid."""
+        """Return the plausible range that the analyst entered for a column; two empty texts if absent or invalid."""
         earlier = self.form.earlier.get(name, {})
         low, high = self.form.ranges.get(
             name, (earlier["low"], earlier["high"]) if earlier.get("unit") == unit else ("", "")

@@ -83,7 +83,10 @@ def coefficient_report(study: SharedRegression, model: Model) -> Report:
 
 
 def _why_withheld(findings: Findings, row: Row) -> str | None:
-    """Return why a row's numbers are hidden in the table, or None. Programs still get the numbers."""
+    """Return why a coefficient is hidden from readers (collinearity or non-proportional hazards), or None.
+
+    Machine-readable output still has the numbers.
+    """
     column = findings.column
     if findings.highest_vif >= VIF_LIMIT and findings.joint_p is not None:
         return "two columns contain almost the same information"
@@ -111,7 +114,10 @@ def _has_people(study: SharedRegression, fit: Fit, row: Row) -> bool:
 
 
 def _records(study: SharedRegression, fit: Fit) -> Iterator[dict[str, Any]]:
-    """Yield each row's estimate, interval and p-value, per `Term.per` units, or the reason why it has none."""
+    """Yield each table row's estimate, interval and p-value as a dict, or the reason why it has no estimate.
+
+    Estimates are per `Term.per` units of the predictor.
+    """
     freedom = study.freedom(fit.state, fit.rank) if study.kind == LINEAR else None
     critical_value = quantile(freedom)
     has_ratios = study.kind != LINEAR
@@ -215,7 +221,7 @@ def _intercept(study: SharedRegression, fit: Fit) -> dict[str, Any]:
 
 
 def _covariance(study: SharedRegression, fit: Fit) -> tuple[tuple[float, ...], ...]:
-    """Return the covariance matrix of the rows that have an estimate, per `Term.per` units; empty if unavailable."""
+    """Return the covariance matrix of the coefficient table's estimates, in their reported units; () if unknown."""
     if fit.covariance is None or study.penalty or fit.state.has_prior.any():
         return ()
     estimated = [index for index in range(len(fit.rows)) if index not in fit.why]

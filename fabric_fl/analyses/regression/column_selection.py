@@ -146,7 +146,9 @@ class Design:
         return tuple(dict.fromkeys(others))
 
     def count(self, table: Table, people: PeopleCounter, *, any_sums: bool) -> list[int]:
-        """Return an organisation's encoded count for every group; see `GroupCounts`.
+        """Return an organisation's rounded, encoded number of people in each group that the predictors define.
+
+        See `GroupCounts`.
 
         Args:
             table: The organisation's records.
@@ -253,7 +255,10 @@ class Design:
 
 
 def _candidate_factors(factor: Factor) -> Iterator[Factor]:
-    """Yield the candidate factors of a table column, regardless of the reference level."""
+    """Yield every predictor that a column could supply: its number or level indicators, and a missing indicator.
+
+    The choice of the reference level makes no difference here.
+    """
     column = factor.column
     if factor.kind == "number":
         yield factor

@@ -143,7 +143,7 @@ class Contrasts:
         yield from others
 
     def _compared(self, factor: Factor) -> tuple[Factor, Parts] | str:
-        """Return a row's factor with its contrast weights, or the reason why it has no estimate."""
+        """Return a factor and the coefficient weights that compare it with its reference, or why there are none."""
         column = factor.column
         if isinstance(column, Number):
             place = self._design.places[(factor.name,)]
@@ -216,6 +216,9 @@ class Contrasts:
 
 
 def _other(where: Subgroup) -> str:
-    """Return the name of a two-level column's other level, because only one of the two has a predictor."""
+    """Return the predictor name for the opposite level of a two-level column; "" for any other column.
+
+    Only one of the two levels has a predictor.
+    """
     column, level = where
     return f"{column.name}: {level_name(column, 1 - level)}" if levels(column) == 2 else ""

@@ -170,7 +170,7 @@ class Predictors:
 
 
 def in_units(column: Column, values: npt.NDArray[Any]) -> Float64:
-    """Return a number's values in the schema's unit."""
+    """Convert a numeric column's stored fixed-point integers to floats in the column's unit."""
     decimals = column.decimals if isinstance(column, Number) else 0
     return np.asarray(values.astype(np.float64) / 10.0**decimals)
 
@@ -278,7 +278,10 @@ def _reference_level(terms: DataSpec, column: Column, wanted: str | None) -> int
 
 
 def complete(table: Table, columns: Sequence[Column], needed: Sequence[str] = ()) -> Mask:
-    """Return a mask of the records that have a value in all `needed` columns and all unflagged `columns`."""
+    """Return a mask of the records with a value in all `needed` columns, and in all `columns` that require one.
+
+    A column that the schema flags has a missing-value indicator, and so does not require a value.
+    """
     is_complete = np.ones(len(table), np.bool_)
     for name in (*needed, *(column.name for column in columns if not column.flagged)):
         is_complete &= table.given(name)

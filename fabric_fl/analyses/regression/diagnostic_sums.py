@@ -111,7 +111,7 @@ def diagnostic_sums(
 def _own_estimates(
     records: Records, beta: Float64, scale: Float64, forms: Float64, *, robust: bool
 ) -> tuple[Float64, Float64]:
-    """Return each row's contribution to Cochran's Q, and 1 for each row that has a local estimate."""
+    """Return an organisation's terms of Cochran's Q for each coefficient, and which ones it can estimate locally."""
     own = local_likelihood_sums(records, beta, scale)
     inverse, step, _, has_coefficient = sweep(own.matrix, own.score, 0.0)
     has_estimate = ((forms != 0) <= has_coefficient).all(axis=1) & (forms != 0).any(axis=1)

@@ -126,7 +126,7 @@ class Additions:
 
     @property
     def predictions(self) -> Predictions:
-        """Return the predictions of a converged logistic or Poisson regression."""
+        """Return the object that computes a logistic or Poisson model's common intercept, AUC and calibration."""
         return Predictions(self.study.kind, self.state, self.study.common)
 
     def totals(self, records: Records, known: Known, fit: OwnFit | None) -> dict[str, Any]:

@@ -73,7 +73,7 @@ class ComparedColumn:
 
     @property
     def groups(self) -> int:
-        """Return how many groups of people there are."""
+        """Return the number of groups of people: one per compared level, or a single one for a numeric column."""
         return len(self.settings) if self.has_levels else 1
 
     def members(self, table: Table) -> npt.NDArray[np.int64]:
@@ -232,7 +232,10 @@ class Means:
 
 
 def _bounded(value: float, error: float | None, highest: float) -> Estimate:
-    """Return a value with an interval between 0 and `highest`, which is symmetric on the logit or log scale."""
+    """Return an estimate whose confidence interval stays between 0 and `highest`.
+
+    The interval is symmetric on the logit scale, or on the log scale if `highest` is infinite.
+    """
     if error is None or not 0 < value < highest:
         return Estimate(value)
     odds = as_ratio(with_interval(math.log(value / (1 - value / highest)), error / value / (1 - value / highest)))

@@ -341,7 +341,7 @@ def final_checks(records: Records, beta: Float64, scale: Float64, inverse: Float
 
 
 def _clustered_squares(table: Table, moved: Float64) -> Float64:
-    """Return the sum of squared influences on each table row, clustered by person, `[rows]`."""
+    """Return each estimate's cluster-robust variance term: the sum of squared influences, summed per person first."""
     if table.groups is not None:
         moved = by_person(table.by_group(), moved)
     return np.asarray((moved**2).sum(axis=0))

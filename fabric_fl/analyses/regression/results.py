@@ -205,14 +205,17 @@ class _Results:
         return bool(about and about.column and has_totals and self._forms(about.column.name))
 
     def _completed(self, comparison: Comparison) -> Comparison:
-        """Return a comparison with `is_adjusted` set. If it covers all records, it counts people instead of records."""
+        """Return a comparison of groups, marked as adjusted if the model has other columns.
+
+        If it covers all records, its count of records is replaced by the count of people.
+        """
         is_of_all = self._study.kind != COX and comparison.people == self._state.records and self._known
         people = round(self._known["people"][0]) if is_of_all else comparison.people
         return replace(comparison, people=people, is_adjusted=self._additions.has_other_columns)
 
     @cached_property
     def _risks(self) -> list[Comparison]:
-        """Return the risks or rates of all people and of each subgroup, as far as organisations have contributed."""
+        """Return the comparisons of standardised risks or rates for all people and for each subgroup that has data."""
         risks = self._additions.risks
         people = [] if risks is None else self._known["risk people"][: risks.sets].tolist()
         return [

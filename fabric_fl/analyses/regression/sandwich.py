@@ -1,4 +1,4 @@
-"""The robust covariance of all coefficients, for joint tests. The results table needs only its diagonal.
+"""The robust (sandwich) covariance matrix of a regression's coefficients, which joint tests need.
 
 With A⁻¹ = L·Lᵀ, an organisation adds the squares of each patient's Lᵀ·u, where u is the patient's score.
 The unit is such that a record adds about 1 to the diagonal if the model holds, and the sums are whole numbers.

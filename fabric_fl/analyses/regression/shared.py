@@ -122,7 +122,7 @@ class SharedRegression(MultiRoundStudy):
 
     @property
     def may_be_robust(self) -> bool:
-        """Return whether the errors can turn out to be robust, before the people are counted."""
+        """Return whether robust standard errors may be needed, judging from the options and the schema alone."""
         return self.kind == POISSON or self.terms.schema.group is not None if self._robust is None else self._robust
 
     @property
@@ -262,7 +262,7 @@ class SharedRegression(MultiRoundStudy):
         return self.kind == COX and self.has_diagnostics and state.matrices <= _MAX_MATRICES_BEFORE_TIME_TEST
 
     def read(self, model: Model) -> tuple[NewtonState, encoding.Integers]:
-        """Return the state of a committed model, and its round's combined totals for the fit.
+        """Decode a committed model into the state of the Newton fit and the round's combined totals for that fit.
 
         Raises:
             StudyError: The organisations wrote different states (FL-MODEL-STATE).
@@ -274,7 +274,7 @@ class SharedRegression(MultiRoundStudy):
         return state, combined
 
     def next_round(self, before: Model | None) -> tuple[NewtonState, encoding.Integers]:
-        """Return the next round's state, and the combined totals of the round before.
+        """Advance the Newton fit from the previous model; return the new state and that model's combined totals.
 
         Raises:
             StudyError: The organisations wrote different states (FL-MODEL-STATE).
@@ -282,7 +282,10 @@ class SharedRegression(MultiRoundStudy):
         return self.after(before)[::2]
 
     def after(self, before: Model | None) -> tuple[NewtonState, UnivariableState, encoding.Integers]:
-        """Return the next round's state, that of the univariable regressions, and the previous combined totals."""
+        """Advance the main and the univariable Newton fits from the previous model.
+
+        Return both new states, and that model's combined totals.
+        """
         if before is None:
             return self._initial_newton_state, self.univariable.start(), np.zeros(0, object)
         (state, combined), crude = self.read(before), self.crude(before)
@@ -316,7 +319,10 @@ class SharedRegression(MultiRoundStudy):
         return self.shared_state(state, crude, self.known(before))
 
     def _after_counts(self, combined: encoding.Integers) -> NewtonState:
-        """Return the state after the counting round: which predictors are kept, and which get the prior."""
+        """Return the fit's state after the counting round: which predictors are kept, and which need a prior.
+
+        The prior is for predictors that separate the outcomes.
+        """
         reader = Reader(combined)
         records, several = (int(number) for number in reader.take(2))
         outcomes, second = encoding.from_steps(reader.take(2), BITS).tolist()
@@ -407,7 +413,7 @@ class SharedRegression(MultiRoundStudy):
         return Verdicts(*(part[first:].astype(np.int64) for part in (state.why, state.about, state.sizes)))
 
     def rows(self, state: NewtonState, *, by_subgroup: bool = True) -> tuple[Row, ...]:
-        """Return the rows of the results table; with `by_subgroup` false, as if `within` were not given."""
+        """Return the results table's rows as contrasts of coefficients, split by subgroup if `by_subgroup` is true."""
         first, least = int(self.common), self.terms.schema.least
         contrasts = Contrasts(self.design, self.verdicts(state), state.mean[first:], state.deviation[first:], least)
         return tuple(contrasts.rows(self.within if by_subgroup else None))
@@ -423,7 +429,10 @@ class SharedRegression(MultiRoundStudy):
         return self.version > VERSION
 
     def crude_row(self, row: Row) -> Float64:
-        """Return the contrast of a row's crude estimate, in the units of `Row.form`; zeros if it has none."""
+        """Return the coefficient weights for a table row's unadjusted estimate; zeros if it has none.
+
+        They are in the units of `Row.form`.
+        """
         if len(row.term.factors) > 1 or row.where or row.why or not self.univariable.blocks:
             return np.zeros(len(self.design))
         return np.asarray(row.form * [len(term.factors) == 1 for term in self.design.terms.terms])

@@ -82,7 +82,7 @@ class UnivariableModels:
         return sum(_triangle_size(block) + len(block) + 2 for block in self.blocks)
 
     def points(self, crude: UnivariableState) -> Iterator[tuple[tuple[int, ...], Float64 | None]]:
-        """Yield each regression's predictors, and the coefficients for its next sums; None once it has converged."""
+        """Yield each univariable regression's predictor indices and current coefficients (None once converged)."""
         for index, block in enumerate(self.blocks):
             indices = list(block)
             has_converged = 0 <= crude.step_length[index] <= TOLERANCE

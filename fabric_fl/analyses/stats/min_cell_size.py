@@ -41,7 +41,7 @@ def smallest_group(people: npt.NDArray[np.int64], members: npt.NDArray[np.int64]
 
 
 def of_enough_people(table: Table) -> Table:
-    """Return an organisation's records, or none of them if they are of fewer than `least` people."""
+    """Return the table, or an empty one if it covers fewer people than the minimum cell size."""
     is_enough = table.by_group().max(initial=-1) + 1 >= table.schema.least
     return table if is_enough else table.take(np.zeros(len(table), np.bool_))
 
@@ -65,7 +65,7 @@ class PeopleCounter:
         return int(np.count_nonzero(members)) if self._groups is None else len(np.unique(self._groups[members]))
 
     def with_several(self) -> int:
-        """Return the number of people with several records, rounded to base 3; 0 only if there are none."""
+        """Return the number of people with several records, rounded to a multiple of 3; 0 only if there are none."""
         several = 0 if self._groups is None else int(np.count_nonzero(np.bincount(self._groups) > 1))
         return round_keeping_nonzero(several, "several records", self._chance)
 
@@ -83,11 +83,11 @@ class PeopleCounter:
         return count // 3 + (some << _SOME) + (many << _MANY)
 
     def rounded_nonzero(self, members: Mask, label: str) -> int:
-        """Return the number of people, rounded to base 3; 0 only if there are none."""
+        """Return the number of selected people, randomly rounded to a multiple of 3; 0 only if there are none."""
         return round_keeping_nonzero(self.count(members), label, self._chance)
 
     def rounded(self, members: Mask, label: str) -> int:
-        """Return the number of people, randomly rounded to base 3."""
+        """Return the number of people among the selected records, randomly rounded to a multiple of 3."""
         return round_to_base_3(self.count(members), label, self._chance)
 
 

@@ -202,7 +202,7 @@ class LifeTable(GroupedSurvival):
         )
 
     def _times(self, table: Table) -> Counts:
-        """Return each record's time, in units of the column's last decimal."""
+        """Return each record's follow-up time as the stored integer, without scaling by the column's decimals."""
         return table.values[self.time.name].astype(np.int64)
 
     def _ends(self, table: Table) -> Counts:
@@ -217,7 +217,7 @@ class LifeTable(GroupedSurvival):
         return np.where(died, EVENT, np.where(last & is_end, LAST, WITHIN))
 
     def _events(self, table: Table) -> list[int]:
-        """Return the number of people whose last event is in each time interval, rounded to base 3."""
+        """Return the number of people whose last event is in each time interval, rounded to multiples of 3."""
         died = np.flatnonzero(table.values[self.target.name] == 1)
         parts = np.searchsorted(self.borders[1:], self._times(table)[died], side="left")
         people = table.by_group()[died]

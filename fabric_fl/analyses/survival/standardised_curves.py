@@ -97,7 +97,10 @@ class StandardisedCurves:
         return totals.reshape(-1, len(self.timeline))[: self.compared.groups]
 
     def _risks(self, known: Known, steps: Steps) -> Float64:
-        """Return the weighted sum of the risks at the end of each step, `[settings, steps]`."""
+        """Return each curve's risk at the end of each time step, as a weighted sum over organisations.
+
+        The result has the shape `[settings, steps]`.
+        """
         settings = len(self.compared.settings)
         risks = known["curves"][: settings * len(steps.ends)].reshape(settings, -1)
         if steps.horizon is None:
@@ -151,7 +154,7 @@ class StandardisedCurves:
         return replace(means.comparison(self.compared, 0, known["weight"][1], highest=time.value), time=time)
 
     def subgroups(self, known: Known) -> tuple[list[Comparison], float | None]:
-        """Return the risks at the time horizon in each subgroup, and the test of whether their differences differ."""
+        """Return the risks at the time horizon in each subgroup, and the p-value for effect modification."""
         horizon = self.steps(known).horizon
         if self.within is None or horizon is None or not known["subgroup weights"].any():
             return [], None
@@ -164,7 +167,10 @@ class StandardisedCurves:
 
 
 def _least_proportional(survival: Float64) -> int | None:
-    """Return the step before the last at which curves are furthest from proportional hazards, `[curves, steps]`."""
+    """Return the time step, except the last, at which survival curves deviate most from proportional hazards.
+
+    `survival` has the shape `[curves, steps]`. The result is None with fewer than two curves or steps.
+    """
     if min(survival.shape) < 2:
         return None
     hazards = -np.log(np.clip(survival[:, -1:], 1e-9, 1 - 1e-9))

@@ -30,7 +30,7 @@ def plan_clauses(task: Task) -> tuple[str, ...]:
 
 
 def dropped_clauses(earlier: Task, correction: Task) -> tuple[str, ...]:
-    """Return the clauses about an earlier question's patients and analysis that its correction does not have."""
+    """Return the clauses of an earlier question's plan that are missing from its corrected version."""
 
     def clauses(task: Task) -> list[str]:
         terms = terms_of(task.data)

@@ -21,7 +21,9 @@ _AGREED = ("trainers", "validators", "q", "model", "data", "max_examples", "quan
 
 
 def ensure_benefit_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
-    """Return the benefit task of a finished task, and create it if needed; None if no benefit is measured.
+    """Return the follow-up task that compares the common model with local ones, and create it if needed.
+
+    The result is None if no such comparison is due.
 
     Args:
         ledger: The ledger, accessed as one organisation.
@@ -75,7 +77,7 @@ def why_no_benefit(ledger: FLLedger, task: Task) -> str:
 
 
 def _is_due(ledger: FLLedger, task: Task) -> bool:
-    """Return whether a task has ended with a model whose benefit can be measured."""
+    """Return whether a task has ended with a model that can be compared with the organisations' local models."""
     if not allows_benefit(task):
         return False
     status = ledger.status(task.id)

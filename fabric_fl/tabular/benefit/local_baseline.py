@@ -95,7 +95,7 @@ def _fit_ridge(x: Array, y: Array, *, classes: bool) -> Array:
 def train_local_baseline(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> ModelBlob | Ridge:
-    """Train the task's network or a ridge regression locally, whichever is better in cross-validation.
+    """Train the task's network or a ridge regression on local data, whichever is better in cross-validation.
 
     The arguments are those of `train_local_model`. Without a table it is the network.
     """

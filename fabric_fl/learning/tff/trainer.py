@@ -62,7 +62,7 @@ class _TaskModel:
         self._scoring: InProcess | None = None
 
     def scoring(self, task: TrainingTask) -> InProcess:
-        """Return what evaluates the model for all who train it in the executor."""
+        """Return the in-process evaluator of this Keras model, created on first use and shared between trainers."""
         with self.lock:
             self._scoring = self._scoring or InProcess(task, self.keras, self.interface, weighted=False)
             return self._scoring
@@ -73,7 +73,7 @@ _building = threading.Lock()
 
 
 def _shared_if_possible(task: TrainingTask, model: ModelBlob) -> _TaskModel:
-    """Return the task's model. If the executor trains it, all trainers of this process get the same one.
+    """Return the task's Keras model, shared by all trainers in this process if TFF's executor can train it.
 
     Tracing a model takes longer than many rounds of scoring. Training in this process needs separate variables.
     """
@@ -143,12 +143,12 @@ class TFFTrainer(BaseTrainer):
         self._lock = threading.Lock()  # a compiled model has one set of variables
 
     def keep_in(self, private: Path) -> None:
-        """Write what training needs below this folder from now on, and remove there what killed processes have left."""
+        """Use this private folder for temporary training files, and delete those that killed processes left there."""
         remove_stale_folders(private)
         self._private = private
 
     def stay_in_process(self) -> None:
-        """Train by the path `in-process` from now on."""
+        """Train in this process from now on, instead of in TensorFlow Federated's executor process."""
         self._path = "in-process"
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
@@ -190,7 +190,7 @@ class TFFTrainer(BaseTrainer):
         Raises:
             DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
         """
-        loss, predictions, labels = self._scored(task, model)
+        loss, predictions, labels = self._holdout_loss_and_predictions(task, model)
         return {"loss": loss, **measure(task.loss, predictions, labels, task.metrics)}
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
@@ -212,7 +212,7 @@ class TFFTrainer(BaseTrainer):
         Raises:
             DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
         """
-        return self._scored(task, model)[1:]
+        return self._holdout_loss_and_predictions(task, model)[1:]
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
         """Count the examples that `evaluate` measures on.
@@ -232,13 +232,15 @@ class TFFTrainer(BaseTrainer):
             tff_service.end()
 
     def _to_train_on(self, data: Any) -> Clients:
+        """Wrap the training data as local clients, with the class weights."""
         return Clients(data, self._class_weight)
 
     def _to_score_on(self, data: Any) -> Clients:
+        """Wrap the held-out data as local clients, without class weights."""
         return Clients(data)
 
     def _prepare(self, task: TrainingTask, model: ModelBlob) -> _Prepared:
-        """Build and check what every round of a task uses, once: the weights' shapes do not change between rounds."""
+        """Return the task's Keras model, training runner and data tensors, building and checking them on first use."""
         if self._prepared is not None and self._key == (task.setup, model.layout) and self._prepared.data is self._data:
             return self._prepared
         require_kind(task, KIND)
@@ -276,7 +278,7 @@ class TFFTrainer(BaseTrainer):
         return self._prepared
 
     def _for_round(self, task: TrainingTask, model: ModelBlob, seed: int) -> _Prepared:
-        """Return what `_prepare` does, with the examples that the datasets give for this seed."""
+        """Return the prepared model and data for one round: its learning rate set, and varying data sets reread."""
         prepared = self._prepare(task, model)
         prepared.work.begin(task)
         if self._data.read_again(seed):
@@ -286,7 +288,8 @@ class TFFTrainer(BaseTrainer):
             prepared = self._prepared = replace(prepared, clients=clients)
         return prepared
 
-    def _scored(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
+    def _holdout_loss_and_predictions(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
+        """Return a model's mean loss on the held-out examples, its predictions for them, and their labels."""
         with self._lock:
             prepared = self._prepare(task, model)
             held_out = self._holdout_arrays(prepared)
@@ -294,6 +297,7 @@ class TFFTrainer(BaseTrainer):
                 return prepared.scoring.evaluate(model.tensors.arrays(), *held_out)
 
     def _holdout_arrays(self, prepared: _Prepared) -> tuple[Any, Array]:
+        """Return all held-out features and labels in the model's shapes and types, cached after the first call."""
         held_out: Clients = self._held_out()
         if self._fitted is not None:
             return self._fitted
@@ -314,6 +318,7 @@ class TFFTrainer(BaseTrainer):
 def _as_tensors(
     clients: Mapping[str, Examples], interface: Interface, *, streamed: bool, for_executor: bool
 ) -> _Tensors:
+    """Pair each client's examples with the form that training takes: tensors, numpy arrays or a stream."""
     tensors: dict[str, tuple[Examples, tuple[Any, ...] | Streamed]] = {}
     for name, examples in clients.items():
         with naming_client(name):
@@ -327,6 +332,7 @@ def _as_tensors(
 
 
 def _require_whole_batches(clients: Mapping[str, Examples], task: TrainingTask) -> None:
+    """Raise DataError if a client lacks one full batch for a stateful model, and warn of leftover examples."""
     for name, examples in clients.items():
         with naming_client(name):
             whole_batches(len(examples), task)
@@ -342,6 +348,7 @@ def _needs_streaming(interface: Interface, clients: Collection[Examples]) -> boo
 
 
 def weighted_mean(deltas: Sequence[Sequence[Array]], counts: Sequence[int]) -> list[Array]:
+    """Return the mean of the local clients' updates, array by array, weighted by their numbers of examples."""
     if len(deltas) == 1:
         return list(deltas[0])
     total = np.float64(sum(counts))

@@ -343,7 +343,7 @@ def make_update(
 
 
 def require_kind(task: TrainingTask, kind: str) -> None:
-    """Refuse a task whose model is of another kind.
+    """Raise ModelError unless the task's kind of model, such as `keras`, is the one that this trainer supports.
 
     Raises:
         ModelError: The kinds differ (FL-MODEL-KIND).

@@ -247,7 +247,7 @@ class TrainerRole:
             self._checked = True
 
     def _require_algorithm_and_noise_support(self) -> None:
-        """Reject a trainer that would ignore the algorithm or the noise that the task asks for."""
+        """Raise ModelError if the task asks for FedProx, SCAFFOLD or DP-SGD and the trainer does not implement it."""
         algorithm = self._context.training.algorithm
         if algorithm is not None and not abilities(self._context.trainer).corrects_drift:
             raise ModelError(

@@ -126,7 +126,7 @@ class Examples:
             raise DataError(message, code="FL-DATA-SHAPE")
 
     def require_classes(self, classes: int) -> None:
-        """Refuse labels that are not integers from 0 to `classes` - 1, one an example.
+        """Raise DataError unless each example has exactly one label, an integer from 0 to `classes` - 1.
 
         Raises:
             DataError: A label is not such an integer, or an example has several.
@@ -250,7 +250,7 @@ def class_weights(labels: Array, classes: Mapping[int, float]) -> Array:
 
 
 def require_max_examples(count: int, max_examples: int) -> None:
-    """Refuse more examples than the task allows an update to claim.
+    """Raise DataError if there are more training examples than the task's `max_examples` allows.
 
     Raises:
         DataError: There are more.

@@ -26,10 +26,10 @@ def has_keras_3() -> bool:
 
 
 def require_keras_3() -> None:
-    """Refuse an environment without Keras 3, without loading it.
+    """Raise an error with the installation command if Keras 3 is not installed. Keras is not imported.
 
     Raises:
-        LearningUnavailableError: In one sentence, with the command that installs it.
+        LearningUnavailableError: Keras 3 is not installed.
     """
     if not has_keras_3():
         instead = _installed_keras_version()

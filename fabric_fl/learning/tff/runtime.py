@@ -170,7 +170,7 @@ def require_installed() -> None:
     """Raise an error if TensorFlow Federated is missing or has no build for this platform, without importing it.
 
     Raises:
-        LearningUnavailableError: In one sentence, with the command that installs it.
+        LearningUnavailableError: It is not installed, or has no build for this platform.
     """
     require_platform()
     if importlib.util.find_spec("tensorflow_federated") is None:
@@ -185,10 +185,10 @@ def _tff_not_installed_error(why: str) -> LearningUnavailableError:
 
 
 def require_platform() -> None:
-    """Refuse a platform that TensorFlow Federated has no build for.
+    """Raise an error unless this is Linux x86-64 with Python 3.11, the only platform of TensorFlow Federated.
 
     Raises:
-        LearningUnavailableError: In one sentence.
+        LearningUnavailableError: This is another platform.
     """
     here = (sys.platform, platform.machine(), sys.version_info[:2])
     if here != ("linux", "x86_64", (3, 11)):

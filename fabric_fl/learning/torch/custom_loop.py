@@ -56,7 +56,7 @@ class Penalty:
         )
 
     def require_used(self) -> None:
-        """Reject a `fit` that has ignored the task's algorithm.
+        """Raise TrainerError if the task uses FedProx or SCAFFOLD and the user's `fit` never added its loss term.
 
         Raises:
             TrainerError: `fit` has not called `job.penalty()`.

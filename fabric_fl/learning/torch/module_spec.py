@@ -117,7 +117,7 @@ class Recipe:
             _require_valid_lora_options(self.lora)
 
     def require_allowed(self, allow: Collection[str] = ()) -> None:
-        """Refuse a factory that the organisation has not allowed, without importing it.
+        """Raise ModelError unless the organisation has allowed importing the function that builds the module.
 
         Args:
             allow: Whole names of factories that may be imported, besides those that `allowing` names.

@@ -12,10 +12,10 @@ from hlf.osutil.pip_hint import package_command
 
 
 def require_torch() -> None:
-    """Refuse an environment without PyTorch, without the seconds of loading it.
+    """Raise an error with the installation command if PyTorch is not installed. PyTorch is not imported.
 
     Raises:
-        LearningUnavailableError: In one sentence, with the command that installs it.
+        LearningUnavailableError: It is not installed.
     """
     require_package("torch", "PyTorch")
 
@@ -55,7 +55,7 @@ def require_package(module: str, name: str, *packages: str) -> None:
         packages: What to install; the package that is named like the module unless given.
 
     Raises:
-        LearningUnavailableError: In one sentence, with the command that installs it.
+        LearningUnavailableError: It is not installed.
     """
     if module not in sys.modules and importlib.util.find_spec(module) is None:
         raise LearningUnavailableError(

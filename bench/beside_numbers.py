@@ -94,6 +94,7 @@ def times_of(report: Report) -> dict[str, Any] | None:
 
 
 def _require_findings(report: Report) -> Findings:
+    """Return the structured findings of an analysis's report, and assert that it has them."""
     assert report.findings is not None, report.title
     return report.findings
 

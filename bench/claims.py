@@ -256,6 +256,7 @@ def _simulate_site_table(
 
 @cache
 def _schema_with_columns(target: str, names: tuple[str, ...]) -> Schema:
+    """Return the schema of the simulated patients, restricted to the target and the named columns."""
     whole = schema_of(loads(f"{_COLUMNS}target: {target}", "schema", SchemaError))
     return replace(whole, columns=tuple(column for column in whole.columns if column.name in (target, *names)))
 

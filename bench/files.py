@@ -100,6 +100,7 @@ def _run(data: Path, limit: int) -> list[dict[str, Any]]:
 
 
 def _task_specification(members: tuple[str, ...], model: dict[str, Any]) -> dict[str, Any]:
+    """Return the specification of the two-round task that the out-of-core benchmark trains."""
     return specification(
         TASK,
         members,

@@ -70,6 +70,7 @@ class Result:
         return None if self.target is None else self.value <= self.target
 
     def to_json(self) -> dict[str, Any]:
+        """Return the benchmark result as a dict for results.json, with its value rounded to three digits."""
         return {**asdict(self), "value": float(f"{self.value:.3g}"), "holds": self.holds}
 
 

@@ -108,4 +108,5 @@ def _cpu_seconds_with_children() -> float:
 
 
 def _time_ratio_result(name: str, seconds: float, base: float, target: float, which: str = "") -> Result:
+    """Return a benchmark `Result` for the ratio of two durations, with both in its note."""
     return Result(name, seconds / base, target, note=f"{which}{1000 * seconds:.0f} ms / {1000 * base:.0f} ms")

@@ -219,6 +219,7 @@ def _payment_summary_cells(
 
 
 def _first_members_share(shares: np.ndarray) -> float:
+    """Return the first member's share of the reward budget."""
     return float(shares[0])
 
 

@@ -39,6 +39,8 @@ def network() -> None:
 
 
 class _Chaincode(click.ParamType[ExternalChaincode]):
+    """The click type of an option that names an external chaincode as NAME@ORG=ADDRESS."""
+
     name = "NAME@ORG=ADDRESS"
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> ExternalChaincode:

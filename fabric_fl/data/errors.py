@@ -67,12 +67,12 @@ class Problem:
 
     @classmethod
     def in_cell(cls, row: int, column: str, cell: str, fault: str) -> Problem:
-        """Return the problem for one invalid cell."""
+        """Build the `Problem` for one invalid cell of a table, from its row, column, content and fault."""
         return cls(f"row {row}, {column}: {fault}", cell, column, row, kind=CELL, fault=fault)
 
     @classmethod
     def asking(cls, question: Question, column: str = "") -> Problem:
-        """Return the problem for an unanswered question."""
+        """Build a `Problem` that blocks reading a table until its owner answers `question`."""
         return cls(question.sentence, column=column, question=question)
 
     def describe(self, values: bool) -> str:

@@ -55,6 +55,7 @@ class LinkedParty:
     name: str | None = None
 
     def to_json(self) -> dict[str, Any]:
+        """Return the party's owner, record limit and identifier headers as JSON, for a task's `data` field."""
         fields: dict[str, Any] = {"from": self.owner, "records": self.records, "people": dict(self.people)}
         fields |= {"missing": list(self.missing)} if self.missing else {}
         return fields | ({"name": self.name} if self.name else {})

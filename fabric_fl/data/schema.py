@@ -169,6 +169,7 @@ class Number(Column):
         return Fraction(self.zeros.get(unit or "", 0))
 
     def to_json(self) -> dict[str, Any]:
+        """Return the numeric column's definition, with its range and units, as a schema file has it."""
         fields = super().to_json() | {"low": self.low, "high": self.high}
         for name in ("unit", "decimals"):
             if value := getattr(self, name):
@@ -206,6 +207,7 @@ class YesNo(Column):
         return bool(value)
 
     def to_json(self) -> dict[str, Any]:
+        """Return the yes-no column's definition, with its own words for yes and no, as a schema file has it."""
         fields = super().to_json()
         for name in ("means_yes", "means_no"):
             if value := getattr(self, name):
@@ -255,6 +257,7 @@ class Category(Column):
         return [(values == index).astype(np.float64) for index in range(len(self.levels))]
 
     def to_json(self) -> dict[str, Any]:
+        """Return the categorical column's definition, with its levels, as a schema file has it."""
         return super().to_json() | {
             "levels": [
                 {"name": level.name} | ({"aliases": list(level.aliases)} if level.aliases else {})
@@ -274,6 +277,7 @@ class Group(Column):
     kind: ClassVar[str] = "group"
 
     def to_json(self) -> dict[str, Any]:
+        """Return the definition of the patient or machine ID column, as a schema file has it."""
         fields = super().to_json()
         del fields["kind"]
         return fields
@@ -334,6 +338,7 @@ class Schema:
         return next(column for column in self.file_columns if column.name == name)
 
     def to_json(self) -> dict[str, Any]:
+        """Return the schema's columns, target and other settings as a dict, as a schema file has them."""
         fields: dict[str, Any] = {"columns": [column.to_json() for column in self.columns], "target": self.target}
         if self.missing:
             fields["missing"] = list(self.missing)

@@ -169,6 +169,8 @@ def fingerprint(name: str) -> int:
 
 
 class _Fingerprints(dict[object, int]):
+    """A cache of the hash (fingerprint) of each distinct ID cell."""
+
     def __init__(self, missing: frozenset[str]) -> None:
         self._missing = missing
 

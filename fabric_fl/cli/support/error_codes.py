@@ -83,6 +83,8 @@ def _read_package_sources() -> list[str]:
 
 @dataclass(frozen=True)
 class _Class:
+    """An exception class as the source defines it: its name, bases, error code, summary and remedy."""
+
     name: str
     bases: tuple[str, ...]
     summary: str

@@ -35,7 +35,7 @@ class Output:
         self.is_json = form == "json"
 
     def table(self, columns: Sequence[str], rows: Iterable[Sequence[object]], value: Any) -> None:
-        """Print `rows` under `columns`, or `value` as JSON."""
+        """Print `rows` as an aligned table under the headings `columns`; in JSON mode, print `value` instead."""
         if self.is_json:
             self.value(value)
             return
@@ -43,7 +43,7 @@ class Output:
             click.echo(line)
 
     def text(self, text: str, value: Any) -> None:
-        """Print `text`, or `value` as JSON."""
+        """Print a command's result as `text`; in JSON mode, print `value` instead."""
         if self.is_json:
             self.value(value)
         else:

@@ -132,6 +132,8 @@ class _Column:
 
 
 class _Frame:
+    """A polars DataFrame of text cells that several blocks of rows share."""
+
     def __init__(self, frame: pl.DataFrame) -> None:
         self.frame = frame
         self.columns = [_Column(series) for series in frame.get_columns()]
@@ -143,6 +145,8 @@ class _Frame:
 
 
 class _Cells(TypedCells):
+    """The cells of one column in one block of rows, backed by a polars series."""
+
     def __init__(self, column: _Column, rows: slice) -> None:
         self._column, self._rows = column, rows
 
@@ -192,6 +196,8 @@ class _Cells(TypedCells):
 
 
 class _Block(RowBlock):
+    """A block of rows that is a slice of a polars DataFrame."""
+
     def __init__(self, frame: _Frame, rows: slice) -> None:
         self.frame, self.rows_of_frame = frame, rows
         self._columns = [_Cells(column, rows) for column in frame.columns]

@@ -148,7 +148,7 @@ class TablePreview:
 
     @property
     def unused(self) -> list[str]:
-        """The headers of the columns that are not read."""
+        """The headers of the table's columns that are not mapped to any column of the schema."""
         used = {header for line in self.lines for header in (line.header, *line.dates)}
         return [header for header in self.headers if header not in used]
 
@@ -180,7 +180,7 @@ def is_time(column: Column) -> bool:
 
 
 def accepted(column: Column) -> str:
-    """Return in words which values a column accepts."""
+    """Describe the values that a schema's column accepts, such as "0 to 120 years" or "yes or no"."""
     if isinstance(column, Number):
         return f"{column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
     if isinstance(column, Category):

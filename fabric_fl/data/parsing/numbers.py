@@ -542,6 +542,7 @@ def _match_duration(word: str) -> re.Match[str] | None:
 
 
 def _as_timedelta(length: time | timedelta) -> timedelta:
+    """Return a duration as a `timedelta`. A `time` counts as the time since midnight."""
     if isinstance(length, timedelta):
         return length
     return timedelta(hours=length.hour, minutes=length.minute, seconds=length.second, microseconds=length.microsecond)

@@ -16,7 +16,7 @@ DEBIAN = Path("/usr/share/datasets/fashion-mnist")
 
 
 def read(part):
-    """Return the images and labels of one part of Debian's package."""
+    """Return Fashion-MNIST's training or test images and labels, from the files of Debian's package."""
     images = gzip.decompress((DEBIAN / f"{part}-images-idx3-ubyte.gz").read_bytes())
     labels = gzip.decompress((DEBIAN / f"{part}-labels-idx1-ubyte.gz").read_bytes())
     return np.frombuffer(images, np.uint8, offset=16).reshape(-1, 28, 28), np.frombuffer(labels, np.uint8, offset=8)

@@ -1,4 +1,4 @@
-"""Three hospitals train a logistic regression with masked updates, each with a client as Flower has them."""
+"""Three hospitals train a logistic regression with masked updates, each through a Flower-style client."""
 
 import numpy as np
 from sklearn.datasets import load_breast_cancer
@@ -18,11 +18,13 @@ class Client:  # or a subclass of flwr.client.NumPyClient
         self.model.classes_ = np.array([0, 1])
 
     def fit(self, parameters, config):
+        """Train for one epoch from the given weights; return the new weights and the number of examples."""
         self.model.coef_, self.model.intercept_ = parameters
         self.model.partial_fit(*self.training)
         return [self.model.coef_, self.model.intercept_], len(self.training[1]), {}
 
     def evaluate(self, parameters, config):
+        """Return the loss, the number of examples and the accuracy of the given weights on held-out data."""
         self.model.coef_, self.model.intercept_ = parameters
         x, y = self.held_out
         return log_loss(y, self.model.predict_proba(x)), len(y), {"accuracy": self.model.score(x, y)}

@@ -13,6 +13,7 @@ data = {name: (images[n:1500:3], labels[n:1500:3]) for n, name in enumerate(name
 
 
 def build():
+    """Build and compile the Keras classifier of handwritten digits."""
     hidden = [layers.GaussianNoise(0.1), layers.Dense(32, "relu"), layers.BatchNormalization(momentum=0.8)]
     model = keras.Sequential([keras.Input((64,)), *hidden, layers.Dense(10, "softmax")])
     model.compile(keras.optimizers.Adam(0.01), "sparse_categorical_crossentropy", metrics=["accuracy"])
@@ -20,10 +21,12 @@ def build():
 
 
 def fit(model, job):
+    """Train the Keras model on the organisation's data, for the task's number of epochs."""
     model.fit(*job.data, epochs=job.epochs, verbose=0)
 
 
 def evaluate(model, data):
+    """Return the Keras model's loss and accuracy on the given held-out data."""
     return model.test_on_batch(*data, return_dict=True)  # for small data, quicker than model.evaluate
 
 

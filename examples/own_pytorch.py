@@ -16,6 +16,7 @@ net = nn.Sequential(nn.Conv2d(1, 8, 3), nn.BatchNorm2d(8), nn.ReLU(), nn.Flatten
 
 
 def fit(net, job):
+    """Train the network for one epoch of SGD on the organisation's data, and log the last loss."""
     optimizer = torch.optim.SGD(net.parameters(), job.learning_rate, weight_decay=1e-4)
     for x, y in job.data:
         optimizer.zero_grad()
@@ -27,11 +28,13 @@ def fit(net, job):
 
 @torch.no_grad()
 def evaluate(net, batches):
+    """Return the network's loss and accuracy on the given batches."""
     outputs, y = map(torch.cat, zip(*((net(x), y) for x, y in batches), strict=True))
     return {"loss": nn.functional.cross_entropy(outputs, y), "accuracy": (outputs.argmax(1) == y).float().mean()}
 
 
 def test(round_):
+    """Print the accuracy of a round's model on images that no organisation has."""
     accuracy = evaluate(round_.model, [(images[1500:], labels[1500:])])["accuracy"]
     print(f"model {round_.number}, accuracy on other images: {accuracy:.2f}")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 
 import numpy as np
 from threadpoolctl import threadpool_limits
@@ -12,9 +13,11 @@ from bench.sketches import pay
 from bench.sketches.networks import Network
 from bench.sketches.partner import Partner, cosines, known_records, owners_found
 from bench.sketches.sketching import sketch
-from bench.sketches.training import CHEATS, Scenario, train
+from bench.sketches.training import CHEATS, Run, Scenario, train
 
-COLUMNS: Mapping[str, tuple[Scenario, int]] = {
+Columns = Mapping[str, tuple[Scenario, int]]
+
+COLUMNS: Columns = {
     "44,426 weights": (Scenario("convolutional"), 2),
     "the same, equal data": (Scenario("convolutional", is_skewed=False), 1),
     "1,010,850 weights": (Scenario("dense"), 1),
@@ -24,26 +27,34 @@ COLUMNS: Mapping[str, tuple[Scenario, int]] = {
 Figures = dict[str, str]
 
 
-def honest_figures(scenario: Scenario, seed: int) -> Figures:
-    """Return what a partner learns in a task without cheats, and the least payment."""
-    network = Network(scenario.network, seed)
-    run = train(scenario, network, seed)
-    rounds = sketch(run, seed)
-    partner = Partner(run, rounds)
-    at_hand = partner.examples_at_hand()
-    examples = np.vstack([at_hand, partner.trial_examples(network, np.random.default_rng(seed))])
-    best = partner.rebuild(examples)
+def cosine_figures(run: Run, partner: Partner, examples: np.ndarray) -> Figures:
+    """Return how well the partner rebuilds the others' differences with each method."""
+    at_hand, best = partner.examples_at_hand(), partner.rebuild(examples)
     lasting = run.updates.sum(axis=0)[partner.others] - run.means.sum(axis=0)
     last = run.updates[-1, partner.others] - run.means[-1]
     rebuilt = {
         "masked: the opposite of its own difference": cosines(-partner.own.sum(axis=0), lasting),
+        "masked: with the members' sizes too": cosines(partner.guess_from_sizes(), lasting),
         "sketched: the sums only": cosines(partner.rebuild(), lasting),
         "sketched: with examples at hand": cosines(partner.rebuild(at_hand), lasting),
         "sketched: with trial training too": cosines(best, lasting),
         "the same, compared with a wrong member": cosines(best[:, np.newaxis], lasting)[~np.eye(len(best), dtype=bool)],
         "the same, round 20 from its sketch only": cosines(partner.rebuild(examples, slice(-1, None)), last),
     }
-    figures = {f"cosine, {method}": f"{values.mean():.2f}" for method, values in rebuilt.items()}
+    return {f"cosine, {method}": f"{values.mean():.2f}" for method, values in rebuilt.items()}
+
+
+def honest_figures(scenario: Scenario, seed: int, only_cosines: bool = False) -> Figures:
+    """Return what a partner learns in a task without cheats, and the least payment."""
+    network = Network(scenario.network, seed)
+    run = train(scenario, network, seed)
+    rounds = sketch(run, seed)
+    partner = Partner(run, rounds)
+    examples = np.vstack([partner.examples_at_hand(), partner.trial_examples(network, np.random.default_rng(seed))])
+    figures = cosine_figures(run, partner, examples)
+    if only_cosines:
+        return figures
+    best = partner.rebuild(examples)
 
     supposed: Mapping[str, Callable[[int], np.ndarray]] = {
         "plain": lambda number: run.updates[number, partner.others],
@@ -89,21 +100,27 @@ def cheating_figures(scenario: Scenario, seed: int) -> Figures:
 PARTS: Mapping[str, Callable[[Scenario, int], Figures]] = {"honest": honest_figures, "cheats": cheating_figures}
 
 
-def table(measure: Callable[[Scenario, int], Figures]) -> Iterator[str]:
+def table(measure: Callable[[Scenario, int], Figures], columns: Columns = COLUMNS) -> Iterator[str]:
     """Yield a table in Markdown. A cell has one figure for each seed."""
-    columns = [[measure(scenario, seed) for seed in range(seeds)] for scenario, seeds in COLUMNS.values()]
-    yield f"| | {' | '.join(COLUMNS)} |"
-    yield f"|---|{'--:|' * len(COLUMNS)}"
-    for row in columns[0][0]:
-        yield f"| {row} | {' | '.join(', '.join(figures[row] for figures in column) for column in columns)} |"
+    measured = [[measure(scenario, seed) for seed in range(seeds)] for scenario, seeds in columns.values()]
+    yield f"| | {' | '.join(columns)} |"
+    yield f"|---|{'--:|' * len(columns)}"
+    for row in measured[0][0]:
+        yield f"| {row} | {' | '.join(', '.join(figures[row] for figures in column) for column in measured)} |"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.sketches", description=__doc__)
-    parser.add_argument("part", nargs="?", choices=PARTS, help="the only table to measure")
-    part = parser.parse_args().part
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("part", nargs="?", choices=PARTS, help="the only table to measure")
+    choice.add_argument("--quick", action="store_true", help="only the cosines of the first column's first seed")
+    options = parser.parse_args()
     with threadpool_limits(1):
-        for name in [part] if part else PARTS:
+        if options.quick:
+            heading, (scenario, _) = next(iter(COLUMNS.items()))
+            print(*table(partial(honest_figures, only_cosines=True), {heading: (scenario, 1)}), sep="\n")
+            return
+        for name in [options.part] if options.part else PARTS:
             print(*table(PARTS[name]), "", sep="\n")
 
 

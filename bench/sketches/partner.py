@@ -30,7 +30,7 @@ _PASSING = 0.5  # the share of a difference's variance that the partner expects 
 
 
 class Partner:
-    """The member of median size. It uses only its own images and updates, the models, the means and the sketches.
+    """The member of median size. It uses its own images and updates, and the sizes, models, means and sketches.
 
     Attributes:
         others: The indices of the other members.
@@ -45,6 +45,16 @@ class Partner:
         self._matrices = [each.matrix for each in rounds]
         seen = zip(rounds, run.means, strict=True)
         self._sums = np.array([each.sketches[self.others] - each.matrix @ mean for each, mean in seen])
+
+    def guess_from_sizes(self) -> np.ndarray:
+        """Return the others' summed differences, `[others, weights]`, as far as a masked task shows them.
+
+        It knows the others' mean update, and supposes that each update is in proportion to its member's size.
+        """
+        sizes = np.array(self._sizes)[self.others]
+        mean = self._means.sum(axis=0)
+        of_others = mean - self.own.sum(axis=0) * len(self._images.y) / sizes.sum()
+        return np.asarray(np.outer(sizes / np.average(sizes, weights=sizes), of_others) - mean)
 
     def examples_at_hand(self) -> np.ndarray:
         """Return the examples that cost no work: its own differences and the mean updates."""

@@ -121,6 +121,16 @@ def test_a_partner_rebuilds_what_lies_along_its_examples_and_little_else():
     assert cosine(unknown, examples) < of_random_sums
 
 
+def test_without_sketches_a_partner_knows_updates_that_differ_only_by_their_members_sizes():
+    shared, own = np.random.default_rng(4).normal(size=(2, 3, SIZE)) / SIZE**0.5
+    updates = shared[:, np.newaxis] * np.array(EXAMPLES)[:, np.newaxis] / 200
+    updates[:, 1] = own
+    run = run_of(updates)
+    partner = Partner(run, sketch(run, 0))
+    differences = run.updates.sum(axis=0) - run.means.sum(axis=0)
+    assert partner.guess_from_sizes() == pytest.approx(differences[[0, 2, 3]], abs=1e-6)
+
+
 def test_an_owner_is_found_if_its_loss_is_lower_and_a_tie_counts_half():
     # Each of two members has two records. The first wins both of its own; the second loses one and ties one.
     assert owners_found(np.array([[1, 1, 1, 2], [2, 2, 2, 2]])) == 2.5 / 4

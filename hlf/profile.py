@@ -261,7 +261,7 @@ class ConnectionProfile:
 
     @property
     def authority(self) -> Authority:
-        """The organisation's CA.
+        """The URL and TLS settings of the organisation's first certificate authority in the profile.
 
         Raises:
             ProfileError: The profile names none, or none that can be read.

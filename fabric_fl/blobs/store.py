@@ -182,7 +182,7 @@ class BlobStore:
         return self._location == other._location and not different_servers
 
     def read(self, digest: str, size: int) -> bytes:
-        """Return the blob's verified bytes; see `path`."""
+        """Return a blob's bytes after verifying its digest, downloading it if necessary. It raises as `path` does."""
         return self.path(digest, size).read_bytes()
 
     def release(self, digest: str) -> None:

@@ -65,7 +65,7 @@ def signed_call(
     transaction: str,
     check_certificate: Callable[[Identity], None] | None = None,
 ) -> SignedCall:
-    """Return who signed a valid transaction, and what it called.
+    """Fetch a valid transaction from a peer, verify its signature, and return its signer's MSP ID and arguments.
 
     Args:
         ask: Function that evaluates a `qscc` query on a peer.

@@ -31,7 +31,7 @@ class SignatureCache:
         self._lock = threading.Lock()
 
     def deserialize(self, identity: bytes) -> Identity:
-        """Return the identity, validated by its MSP.
+        """Parse a serialised identity, and validate it against its organisation's MSP.
 
         Raises:
             InvalidIdentity: The identity is malformed, or no MSP of the channel accepts it.

@@ -21,16 +21,16 @@ from hlf.ledger.kvledger import KVLedger, LedgerCorrupt, LedgerInUse
 
 def main(arguments: list[str] | None = None) -> int:
     """Run a devnet; return the process's exit status."""
-    options = _parser().parse_args(arguments)
+    options = _build_argument_parser().parse_args(arguments)
     logging.basicConfig(
         stream=sys.stderr, level=options.log_level, format="%(asctime)s %(levelname)s %(name)s: %(message)s"
     )
     logging.getLogger("grpc._cython.cygrpc").addFilter(_is_relevant_record)
     try:
-        config = _config(options)
+        config = _config_from_options(options)
         if options.rebuild_dbs:
-            return _rebuild(config)
-        asyncio.run(_run(config, options.ready_file))
+            return _rebuild_ledger_state(config)
+        asyncio.run(_run_devnet_until_signal(config, options.ready_file))
     except (InvalidConfig, PortTaken, LedgerInUse, LedgerCorrupt) as error:
         print(f"devnet: {error}", file=sys.stderr)  # noqa: T201 -- a command
         return 1
@@ -42,18 +42,18 @@ def _is_relevant_record(record: logging.LogRecord) -> bool:
     return not record.getMessage().startswith(("ExecuteBatchError raised in core", "Invalid encoding on"))
 
 
-async def _run(config: DevnetConfig, ready_file: Path | None) -> None:
+async def _run_devnet_until_signal(config: DevnetConfig, ready_file: Path | None) -> None:
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopped.set)
     async with Devnet(config) as devnet:
-        _announce(devnet, ready_file)
+        _announce_ready(devnet, ready_file)
         await stopped.wait()
 
 
-def _rebuild(config: DevnetConfig) -> int:
-    """Rebuild state, history and index from the blocks, and print whether the state's hash is unchanged."""
+def _rebuild_ledger_state(config: DevnetConfig) -> int:
+    """Rebuild a ledger's world state and indexes from its blocks, and print whether the state's hash changed."""
     folder = Storage(config.state).ledger if config.state is not None and config.state.is_dir() else None
     if folder is None or not folder.is_dir():
         raise InvalidConfig(f"there is no ledger in {config.state or 'memory'} to be rebuilt")
@@ -70,7 +70,8 @@ def _rebuild(config: DevnetConfig) -> int:
     return 0
 
 
-def _announce(devnet: Devnet, ready_file: Path | None) -> None:
+def _announce_ready(devnet: Devnet, ready_file: Path | None) -> None:
+    """Write one JSON line with devnet's process ID and addresses to `ready_file`, or else to standard output."""
     ready: dict[str, Any] = {
         "ready": True,
         "pid": os.getpid(),
@@ -97,7 +98,7 @@ def _announce(devnet: Devnet, ready_file: Path | None) -> None:
         temporary.replace(ready_file)
 
 
-def _parser() -> argparse.ArgumentParser:
+def _build_argument_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m hlf.devnet", description=__doc__)
     parser.add_argument("config", nargs="?", type=Path, help="configuration file; instead of the flags below")
     parser.add_argument("--home", type=Path, help="folder of the client files, and of keys and ledger")
@@ -123,7 +124,8 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _config(options: argparse.Namespace) -> DevnetConfig:
+def _config_from_options(options: argparse.Namespace) -> DevnetConfig:
+    """Return devnet's configuration from the file on the command line, or else from the other options."""
     if options.config is not None:
         try:
             return DevnetConfig.from_json(options.config.read_text())
@@ -135,14 +137,15 @@ def _config(options: argparse.Namespace) -> DevnetConfig:
         options.home,
         options.orgs,
         memory=options.memory,
-        chaincodes=_chaincodes(options.chaincode),
+        chaincodes=_parse_chaincode_options(options.chaincode),
         endorsement=options.endorsement,
         execution="once" if options.once else "organisation",
         control_port=options.control_port,
     )
 
 
-def _chaincodes(texts: list[str]) -> tuple[ChaincodeConfig, ...]:
+def _parse_chaincode_options(texts: list[str]) -> tuple[ChaincodeConfig, ...]:
+    """Parse `--chaincode NAME@ORG=ADDRESS` options into one configuration per chaincode."""
     servers: dict[str, dict[str, ChaincodeServer]] = {}
     for text in texts:
         name, _, rest = text.partition("@")

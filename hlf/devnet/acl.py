@@ -74,7 +74,7 @@ class ACL:
             AccessDenied: The resource is unknown, or the signer may not use it.
         """
         if resource in LOCAL_RESOURCES:
-            self._check_local(LOCAL_RESOURCES[resource], signed)
+            self._check_local_msp_role(LOCAL_RESOURCES[resource], signed)
         elif resource in CHANNEL_RESOURCES:
             self.check_policy(CHANNEL_RESOURCES[resource], signed)
         else:
@@ -94,7 +94,11 @@ class ACL:
                 f"sub-policies were satisfied, but this policy requires 1 of the '{name}' sub-policies to be satisfied]"
             )
 
-    def _check_local(self, policy: str, signed: SignedData) -> None:
+    def _check_local_msp_role(self, policy: str, signed: SignedData) -> None:
+        """Raise `AccessDenied` unless a member or administrator of the peer's own organisation signed the request.
+
+        `policy` says which of the two is required.
+        """
         try:
             identity = self._signatures.deserialize(signed.identity)
         except InvalidIdentity as error:

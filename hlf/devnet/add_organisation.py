@@ -28,7 +28,7 @@ def admission_block(
     newcomers: Sequence[Organization],
     anchor_peers: AnchorPeers,
 ) -> common_pb2.Block:
-    """Return the next block, after which the newcomers are members.
+    """Build the signed configuration block that adds new organisations to the channel.
 
     Args:
         config: The channel's present configuration.

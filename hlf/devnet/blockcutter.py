@@ -25,7 +25,9 @@ class BlockCutter:
         return len(self._batch)
 
     def ordered(self, envelope: bytes, size: int) -> list[list[bytes]]:
-        """Take in a transaction; return the batches that are full now, at most two.
+        """Add a transaction to the pending batch, and return the batches that are now ready to become blocks.
+
+        There are at most two.
 
         Args:
             envelope: The transaction.

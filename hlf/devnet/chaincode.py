@@ -56,13 +56,14 @@ class ChaincodeServer:
 
     @classmethod
     def in_process(cls, factory: str, package_id: str | None = None) -> ChaincodeServer:
-        """Describe an in-process chaincode. `factory` (``module:name``) is its factory, called with all MSP ids."""
+        """Return the settings of a chaincode that runs inside devnet, created by the factory at ``module:name``."""
         return cls(f"inside:{factory}", package_id, inside=factory)
 
     def __repr__(self) -> str:
         return f"ChaincodeServer({self.address!r}, package_id={self.package_id!r}, tls={self.root_cert is not None})"
 
     def channel(self) -> grpc.aio.Channel:
+        """Open a gRPC channel to the chaincode process, with TLS if a root certificate is configured."""
         if self.root_cert is None:
             return grpc.aio.insecure_channel(self.address, options=CHAINCODE_OPTIONS)
         credentials = grpc.ssl_channel_credentials(
@@ -102,7 +103,9 @@ class SystemChaincode(Protocol):
 
     name: str
 
-    def invoke(self, params: TransactionParams, args: list[bytes]) -> proposal_response_pb2.Response: ...
+    def invoke(self, params: TransactionParams, args: list[bytes]) -> proposal_response_pb2.Response:
+        """Run the system chaincode function that the first argument names, and return its response."""
+        ...
 
 
 class ChaincodeStream:
@@ -117,7 +120,7 @@ class ChaincodeStream:
         self.closed = False
 
     async def open(self, time_limit: float) -> None:
-        """Dial and register the chaincode.
+        """Connect to the chaincode process, complete its registration, and start exchanging messages with it.
 
         Args:
             time_limit: Seconds that a process which listens may take to register.
@@ -142,9 +145,13 @@ class ChaincodeStream:
         except BaseException:
             await self.close()
             raise
-        self._tasks = [asyncio.create_task(self._write()), asyncio.create_task(self._read())]
+        self._tasks = [
+            asyncio.create_task(self._write_queued_messages()),
+            asyncio.create_task(self._read_chaincode_messages()),
+        ]
 
     async def _register(self) -> None:
+        """Check the ID in the chaincode's REGISTER message, and reply with REGISTERED and READY."""
         message = await self._call.read()
         if message is grpc.aio.EOF or message.type != Message.REGISTER:
             raise ChaincodeError(f"chaincode registration failed: {self._server.address} did not register")
@@ -167,12 +174,13 @@ class ChaincodeStream:
         )
         await self._call.write(Message(type=Message.READY, payload=parameters.SerializeToString()))
 
-    async def _write(self) -> None:
+    async def _write_queued_messages(self) -> None:
         with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):  # the reader sees the stream's end too
             while True:
                 await self._call.write(await self._outgoing.get())
 
-    async def _read(self) -> None:
+    async def _read_chaincode_messages(self) -> None:
+        """Pass the chaincode's messages to the handler until the stream ends, then fail its running transactions."""
         try:
             while (message := await self._call.read()) is not grpc.aio.EOF:
                 self.handler.handle(message)
@@ -190,6 +198,7 @@ class ChaincodeStream:
             await self._channel.close()
 
     async def close(self) -> None:
+        """Close the connection to the chaincode process, failing the transactions that still run on it."""
         self.closed = True
         self.handler.terminate()
         for task in self._tasks:
@@ -257,11 +266,12 @@ class ChaincodeSupport:
     async def _invoke(
         self, params: TransactionParams, name: str, chaincode_input: chaincode_pb2.ChaincodeInput
     ) -> Message:
+        """Run a system or user chaincode, connecting to it if necessary, and return its COMPLETED or ERROR message."""
         if name in self._builtins:
             response = self._builtins[name].invoke(params, list(chaincode_input.args))
             return Message(type=Message.COMPLETED, payload=response.SerializeToString(), txid=params.tx_id)
         kind, server = self._check_invocation(params, name, chaincode_input)
-        stream = await self._launch(name, server)
+        stream = await self._get_or_open_connection(name, server)
         context = TransactionContext(
             channel_id=params.channel_id,
             tx_id=params.tx_id,
@@ -285,6 +295,7 @@ class ChaincodeSupport:
     def _check_invocation(
         self, params: TransactionParams, name: str, chaincode_input: chaincode_pb2.ChaincodeInput
     ) -> tuple[int, ChaincodeServer]:
+        """Apply Fabric's `init-required` rules to a call, and return its message type and the chaincode's server."""
         try:
             info = params.info or self._endorsement_info(params.channel_id, name, params.simulator)
         except ChaincodeError as error:
@@ -315,19 +326,20 @@ class ChaincodeSupport:
             )
         return Message.TRANSACTION, info.server
 
-    async def _launch(self, name: str, server: ChaincodeServer) -> ChaincodeStream | InProcessChaincode:
-        """Return the stream that is open, or open one; callers that come meanwhile wait for the same."""
+    async def _get_or_open_connection(self, name: str, server: ChaincodeServer) -> ChaincodeStream | InProcessChaincode:
+        """Return the open connection to a chaincode, or open one. Concurrent callers share a single attempt."""
         key = (server.package_id or name, server)
         task = self._streams.get(key)
         if task is None or (task.done() and (task.exception() is not None or task.result().closed)):
-            task = asyncio.create_task(self._open(name, server))
+            task = asyncio.create_task(self._open_connection(name, server))
             self._streams[key] = task
         try:
             return await asyncio.shield(task)
         except ChaincodeError as error:
             raise ChaincodeError(f"could not launch chaincode {server.package_id or name}: {error}") from error
 
-    async def _open(self, name: str, server: ChaincodeServer) -> ChaincodeStream | InProcessChaincode:
+    async def _open_connection(self, name: str, server: ChaincodeServer) -> ChaincodeStream | InProcessChaincode:
+        """Connect to a chaincode's process, or create the chaincode inside devnet if it is configured that way."""
         if server.inside is not None:
             return InProcessChaincode(self._inside(server.inside), self._invoke_from_chaincode)
         stream = ChaincodeStream(server.package_id or name, server, self._invoke_from_chaincode)
@@ -337,13 +349,14 @@ class ChaincodeSupport:
     async def _invoke_from_chaincode(
         self, caller: TransactionContext, channel_id: str, name: str, chaincode_input: chaincode_pb2.ChaincodeInput
     ) -> Message:
+        """Run a chaincode that another chaincode calls, within the caller's transaction and channel."""
         if channel_id != caller.channel_id:
             raise ChaincodeError(f"failed to find ledger for channel: {channel_id}")
         params = TransactionParams(channel_id, caller.tx_id, caller.signed_proposal, caller.simulator)
         return await self._invoke(params, name, chaincode_input)
 
     async def close(self) -> None:
-        """Close every stream; what runs on them fails."""
+        """Close the connections to all chaincodes, which fails the transactions that still run on them."""
         tasks = list(self._streams.values())
         self._streams.clear()
         for task in tasks:

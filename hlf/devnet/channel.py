@@ -47,15 +47,16 @@ class Channel:
 
     @property
     def id(self) -> str:
+        """The channel's name."""
         return self.config.channel_id
 
     def height(self, msp_id: str) -> int:
-        """Return how many blocks an organisation's peer has: all of them, unless it was asked to lag."""
+        """Return the ledger height of an organisation's peer, which is lower if a lag fault has been injected."""
         lagging = self.faults.lagging_height(msp_id) if self.faults.active else None
         return self.ledger.height if lagging is None else lagging
 
     async def wait_for_height(self, height: int, msp_id: str) -> None:
-        """Return when an organisation's peer has that many blocks."""
+        """Wait until an organisation's peer has at least `height` blocks."""
         await self.committer.wait_for_height(height)
         if self.faults.active:
             await self.faults.wait_for_block(msp_id, height)
@@ -73,6 +74,7 @@ class Channel:
         return [self._endorsement_policy(name) for name in chaincodes]
 
     def _endorsement_policy(self, chaincode: str) -> Policy:
+        """Return a chaincode's endorsement policy, or one that rejects everyone if it has no valid definition."""
         if chaincode == NAMESPACE:
             return self.config.policy(LIFECYCLE_ENDORSEMENT_POLICY)
         definition = self.definitions.current(chaincode)

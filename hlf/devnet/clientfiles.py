@@ -1,4 +1,4 @@
-"""Each organisation's folder for its clients: MSP directories, and what `hlf.clientfiles` writes."""
+"""Write each devnet organisation's client folder: MSP directories, connection profile and environment files."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ class Addresses:
 def write_client_files(
     output: Path, channel_id: str, members: Sequence[Addresses], orderer: Organization, orderer_address: str
 ) -> None:
-    """Write ``<output>/<name>/`` for every organisation; the same keys and certificates every time."""
-    described = [_member(each) for each in members]
-    orderers = [_server(f"orderer.{orderer.name}", orderer, orderer_address)]
+    """Write each organisation's identities, connection profile and environment files to ``<output>/<name>/``."""
+    described = [_member_for_profile(each) for each in members]
+    orderers = [_server_for_profile(f"orderer.{orderer.name}", orderer, orderer_address)]
     for member, own in zip(members, described, strict=True):
         folder = output / member.organization.name
         member.organization.write_msp(folder / "msp", member.organization.client)
@@ -36,16 +36,18 @@ def write_client_files(
         clientfiles.write_client_files(folder, own, described, orderers, channel_id)
 
 
-def _member(member: Addresses) -> Member:
+def _member_for_profile(member: Addresses) -> Member:
+    """Describe a devnet organisation, with its peer and CA, for a connection profile."""
     organization = member.organization
     return Member(
         organization.name,
         organization.msp_id,
-        (_server(f"peer0.{organization.name}", organization, member.peer),),
+        (_server_for_profile(f"peer0.{organization.name}", organization, member.peer),),
         Authority(f"ca.{organization.name}", member.ca, organization.tls_ca.certificate_pem, REGISTRAR),
     )
 
 
-def _server(name: str, organization: Organization, address: str) -> Server:
+def _server_for_profile(name: str, organization: Organization, address: str) -> Server:
+    """Describe a devnet peer or orderer, with its address and TLS root, for a connection profile."""
     # the certificate is good for loopback, and for this name anywhere
     return Server(name, address, organization.tls_ca.certificate_pem, server_name="localhost")

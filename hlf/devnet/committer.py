@@ -44,7 +44,7 @@ class Committer:
 
     @property
     def height(self) -> int:
-        """How many blocks have been committed and announced."""
+        """The number of blocks that have been committed and reported to waiting callers."""
         return self._height
 
     async def commit(self, block: common_pb2.Block) -> CommittedBlock:
@@ -55,7 +55,7 @@ class Committer:
             sqlite3.Error: It could not be written; nothing has changed.
         """
         # Shielded: a block must be written and announced even if the caller is cancelled.
-        self._current = asyncio.ensure_future(self._commit(block))
+        self._current = asyncio.ensure_future(self._commit_in_thread_and_notify(block))
         return await asyncio.shield(self._current)
 
     async def wait_for_tx(self, tx_id: str) -> TxStatus:
@@ -66,7 +66,7 @@ class Committer:
         """
         # Register before looking up, or a block committed in between would be missed.
         waiter: asyncio.Future[TxStatus] = asyncio.get_running_loop().create_future()
-        self._check_open()
+        self._raise_if_closed()
         waiters = self._tx_waiters.setdefault(tx_id, set())
         waiters.add(waiter)
         try:
@@ -81,12 +81,12 @@ class Committer:
                 del self._tx_waiters[tx_id]
 
     async def wait_for_height(self, height: int) -> None:
-        """Return once there are ``height`` blocks.
+        """Wait until the ledger has at least `height` committed blocks.
 
         Raises:
             LedgerClosed: The ledger was closed first.
         """
-        self._check_open()
+        self._raise_if_closed()
         if self._height >= height:
             return
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -107,23 +107,27 @@ class Committer:
             if not waiter.done():
                 waiter.set_exception(LedgerClosed("the ledger is closed"))
 
-    def _check_open(self) -> None:
+    def _raise_if_closed(self) -> None:
         if self._closed:
             raise LedgerClosed("the ledger is closed")
 
-    async def _commit(self, block: common_pb2.Block) -> CommittedBlock:
-        self._check_open()
-        committed = await asyncio.get_running_loop().run_in_executor(self._thread, self._validate_and_commit, block)
-        self._announce(committed)
+    async def _commit_in_thread_and_notify(self, block: common_pb2.Block) -> CommittedBlock:
+        """Validate and commit a block in the committer's thread, then wake the callers that wait for it."""
+        self._raise_if_closed()
+        committed = await asyncio.get_running_loop().run_in_executor(
+            self._thread, self._validate_and_commit_block, block
+        )
+        self._notify_waiters(committed)
         return committed
 
-    def _validate_and_commit(self, block: common_pb2.Block) -> CommittedBlock:
+    def _validate_and_commit_block(self, block: common_pb2.Block) -> CommittedBlock:
         codes = self._validator.validate(block)
         if self.before_commit is not None:
             self.before_commit()
         return self._ledger.commit(block, codes)
 
-    def _announce(self, committed: CommittedBlock) -> None:
+    def _notify_waiters(self, committed: CommittedBlock) -> None:
+        """Advance the ledger height, and wake the callers that wait for this block or one of its transactions."""
         self._height = committed.number + 1
         for status in committed.statuses:
             for tx_waiter in self._tx_waiters.get(status.tx_id, ()):

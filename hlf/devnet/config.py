@@ -140,7 +140,7 @@ class DevnetConfig:
 
     @classmethod
     def default(cls, home: Path, organizations: int = 2, *, memory: bool = False, **changes: Any) -> DevnetConfig:
-        """Return a devnet of org1, org2, … on free ports, its files below ``home``."""
+        """Return the configuration of a devnet with organisations org1, org2, … on free ports, and files in `home`."""
         return cls(
             organizations=tuple(
                 OrganizationConfig(f"org{number}", f"Org{number}MSP") for number in range(1, organizations + 1)
@@ -152,7 +152,7 @@ class DevnetConfig:
 
     @classmethod
     def from_json(cls, text: str) -> DevnetConfig:
-        """Read a configuration file.
+        """Parse and validate the JSON text of a devnet configuration file.
 
         Raises:
             InvalidConfig: It is not valid.
@@ -162,28 +162,32 @@ class DevnetConfig:
         _require(schema == SCHEMA, f"schema: this devnet reads version {SCHEMA}, not {schema}")
         batch = fields["batch"].mapping((), tuple(_BATCH)) if "batch" in fields else {}
         plain: dict[str, Any] = {
-            name: _text(fields[name]) for name in ("channel", "endorsement", "execution") if name in fields
+            name: _field_as_string(fields[name]) for name in ("channel", "endorsement", "execution") if name in fields
         }
         if "orderer" in fields:
-            plain["orderer"] = OrdererConfig(**_values(fields["orderer"].mapping((), ("msp_id", "host", "port"))))
+            plain["orderer"] = OrdererConfig(
+                **_parse_ports_and_strings(fields["orderer"].mapping((), ("msp_id", "host", "port")))
+            )
         if "execute_timeout" in fields:
             plain["execute_timeout"] = float(fields["execute_timeout"].number())
         if given := _optional_field(fields, "control_port"):
             plain["control_port"] = given.integer(0, _MAX_PORT)
         if given := _optional_field(fields, "state"):
-            plain["state"] = Path(_text(given))
+            plain["state"] = Path(_field_as_string(given))
         if "client_attributes" in fields:
             named = fields["client_attributes"].named(".*", "a name")
-            plain["client_attributes"] = {name: _text(value) for name, value in named}
+            plain["client_attributes"] = {name: _field_as_string(value) for name, value in named}
         sizes = {_BATCH[name]: value.integer(0, _MAX_INTEGER) for name, value in batch.items()}
         return cls(
             organizations=tuple(
-                OrganizationConfig(**_values(each.mapping(("name", "msp_id"), ("host", "peer_port", "ca_port"))))
+                OrganizationConfig(
+                    **_parse_ports_and_strings(each.mapping(("name", "msp_id"), ("host", "peer_port", "ca_port")))
+                )
                 for each in fields["organisations"].sequence(minimum=0)
             ),
-            output=Path(_text(fields["output"])),
+            output=Path(_field_as_string(fields["output"])),
             chaincodes=tuple(
-                _chaincode(each)
+                _parse_chaincode_config(each)
                 for each in (fields["chaincodes"].sequence(minimum=0) if "chaincodes" in fields else ())
             ),
             batch=replace(WHEN_IDLE, timeout=sizes.pop("timeout", 0) / 1000, **sizes),
@@ -191,7 +195,7 @@ class DevnetConfig:
         )
 
     def to_json(self) -> str:
-        """Return the configuration file."""
+        """Return the configuration as the JSON text of a devnet configuration file."""
         return json.dumps(
             {
                 "schema": SCHEMA,
@@ -211,56 +215,62 @@ class DevnetConfig:
                 "execution": self.execution,
                 "execute_timeout": self.execute_timeout,
                 "control_port": self.control_port,
-                "chaincodes": [_chaincode_json(each) for each in self.chaincodes],
+                "chaincodes": [_chaincode_config_to_json(each) for each in self.chaincodes],
             },
             indent=2,
         )
 
 
 def resolve_server(server: ChaincodeServer) -> ChaincodeServer:
-    """Return `server`, or an in-process chaincode if its address is ``inside``. Only for devnet's configuration."""
+    """Convert a chaincode server whose address is ``inside`` or ``inside:module:name`` to an in-process chaincode.
+
+    Other servers are returned unchanged. Use this only for devnet's own configuration, never for installed packages.
+    """
     inside = _INSIDE.fullmatch(server.address)
     return ChaincodeServer.in_process(inside[1] or _DEFAULT_INSIDE_FACTORY, server.package_id) if inside else server
 
 
-def _text(field: Field) -> str:
+def _field_as_string(field: Field) -> str:
     return field.string("(?s).*", "a text")
 
 
-def _values(fields: Mapping[str, Field]) -> dict[str, Any]:
-    """Return the fields' values: integers for names that end in `port`, and otherwise strings."""
+def _parse_ports_and_strings(fields: Mapping[str, Field]) -> dict[str, Any]:
+    """Return configuration fields' values by name: port numbers for names that end in `port`, otherwise strings."""
     return {
-        name: value.integer(0, _MAX_PORT) if name.endswith("port") else _text(value) for name, value in fields.items()
+        name: value.integer(0, _MAX_PORT) if name.endswith("port") else _field_as_string(value)
+        for name, value in fields.items()
     }
 
 
 def _optional_field(fields: Mapping[str, Field], name: str) -> Field | None:
-    """Return a field that may be absent or null."""
+    """Return the named field of a configuration object, or None if it is absent or null."""
     return fields[name] if name in fields and not fields[name].is_null else None
 
 
-def _chaincode(field: Field) -> ChaincodeConfig:
+def _parse_chaincode_config(field: Field) -> ChaincodeConfig:
     fields = field.mapping(("name",), ("addresses", "id", "version", "sequence", "endorsement", "init_required"))
     package_id = _optional_field(fields, "id")
     endorsement = _optional_field(fields, "endorsement")
     addresses = fields["addresses"].named(".*", "an organisation") if "addresses" in fields else ()
     return ChaincodeConfig(
-        name=_text(fields["name"]),
+        name=_field_as_string(fields["name"]),
         servers={
-            msp_id: _server(msp_id, address, _text(package_id) if package_id else None) for msp_id, address in addresses
+            msp_id: _parse_chaincode_server(msp_id, address, _field_as_string(package_id) if package_id else None)
+            for msp_id, address in addresses
         },
-        version=_text(fields["version"]) if "version" in fields else "1.0",
+        version=_field_as_string(fields["version"]) if "version" in fields else "1.0",
         sequence=fields["sequence"].integer(1, _MAX_INTEGER) if "sequence" in fields else 1,
-        endorsement=_text(endorsement) if endorsement else None,
+        endorsement=_field_as_string(endorsement) if endorsement else None,
         init_required="init_required" in fields and fields["init_required"].boolean(),
     )
 
 
-def _server(msp_id: str, field: Field, package_id: str | None) -> ChaincodeServer:
+def _parse_chaincode_server(msp_id: str, field: Field, package_id: str | None) -> ChaincodeServer:
+    """Parse an organisation's chaincode address, given as `host:port` or as an object with TLS settings."""
     if not field.is_mapping:
         return resolve_server(ChaincodeServer(field.string("(?s).*", "'host:port' or an object"), package_id))
     words = {
-        name: value.boolean() if name.endswith("_required") else _text(value)
+        name: value.boolean() if name.endswith("_required") else _field_as_string(value)
         for name, value in field.named(".*", "a name")
     }
     try:
@@ -269,7 +279,7 @@ def _server(msp_id: str, field: Field, package_id: str | None) -> ChaincodeServe
         raise InvalidConfig(f"chaincodes: {msp_id}: {error}") from error
 
 
-def _chaincode_json(config: ChaincodeConfig) -> dict[str, Any]:
+def _chaincode_config_to_json(config: ChaincodeConfig) -> dict[str, Any]:
     ids = {server.package_id for server in config.servers.values()}
     addresses = {}
     for msp_id, server in config.servers.items():
@@ -287,5 +297,6 @@ def _chaincode_json(config: ChaincodeConfig) -> dict[str, Any]:
 
 
 def _require(condition: bool, reason: str) -> None:
+    """Raise `InvalidConfig` with this reason unless the condition holds."""
     if not condition:
         raise InvalidConfig(reason)

@@ -51,29 +51,32 @@ class ControlServer:
         self.port = 0
 
     async def start(self, port: int) -> None:
-        """Listen on loopback; port 0 is any free one.
+        """Start listening for fault injection requests on a loopback port. Port 0 selects any free one.
 
         Raises:
             OSError: The port is taken.
         """
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", port, limit=_MAX_LINE)
+        self._server = await asyncio.start_server(self._handle_connection, "127.0.0.1", port, limit=_MAX_LINE)
         self.port = self._server.sockets[0].getsockname()[1]
 
     async def stop(self) -> None:
+        """Stop listening for fault injection requests."""
         if self._server is not None:
             self._server.close()
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handle_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Read one fault injection request from a client, reply with one line of JSON, and close the connection."""
         try:
             line = await asyncio.wait_for(reader.readline(), _TIMEOUT)
-            writer.write(json.dumps(self._answer(line)).encode() + b"\n")
+            writer.write(json.dumps(self._inject_requested_fault(line)).encode() + b"\n")
             await writer.drain()
         except (TimeoutError, ValueError, ConnectionError):
             pass  # the client left, timed out or sent an overlong line
         finally:
             writer.close()
 
-    def _answer(self, line: bytes) -> dict[str, Any]:
+    def _inject_requested_fault(self, line: bytes) -> dict[str, Any]:
+        """Validate a JSON request, inject the fault that it names, and return `{"result": …}` or `{"error": …}`."""
         try:
             request = json.loads(line)
             name, arguments = request["fault"], request.get("arguments", {})
@@ -94,7 +97,7 @@ class ControlServer:
 
 
 def request_fault(port: int, name: str, **arguments: Any) -> Any:
-    """Ask the devnet whose control interface is at ``port`` for a fault.
+    """Inject a named fault into a running devnet through its control port, and return the result.
 
     Raises:
         ValueError: The fault is unknown, or its arguments are wrong.

@@ -34,16 +34,16 @@ class Definitions:
             self._current.clear()
             self._height = self._ledger.height
         if name not in self._current:
-            self._current[name] = self._newest(name)
+            self._current[name] = self._latest_committed_definition(name)
         return self._current[name]
 
     def at(self, name: str, sequence: int) -> ChaincodeDefinition:
-        """Return the definition that a simulation has found the sequence of.
+        """Return a chaincode's definition with the sequence number that a transaction simulation has read.
 
         Raises:
             ChaincodeError: The definition has changed since the simulation read its sequence number.
         """
-        definition = self._known.get((name, sequence)) or self._newest(name)
+        definition = self._known.get((name, sequence)) or self._latest_committed_definition(name)
         if definition is None or definition.sequence != sequence:
             raise ChaincodeError(f"chaincode definition for '{name}' changed during invoke")
         return definition
@@ -53,13 +53,15 @@ class Definitions:
         with self._ledger.snapshot() as snapshot:
             return defined_names(snapshot)
 
-    def _newest(self, name: str) -> ChaincodeDefinition | None:
+    def _latest_committed_definition(self, name: str) -> ChaincodeDefinition | None:
+        """Return a chaincode's current definition from the ledger, or None if it has none."""
         with self._ledger.snapshot() as snapshot:
             get_state = state_reader(snapshot)
             sequence = read_sequence(get_state, name)
-            return self._read(get_state, name, sequence) if sequence else None
+            return self._read_cached_definition(get_state, name, sequence) if sequence else None
 
-    def _read(self, get_state: GetState, name: str, sequence: int) -> ChaincodeDefinition | None:
+    def _read_cached_definition(self, get_state: GetState, name: str, sequence: int) -> ChaincodeDefinition | None:
+        """Return a chaincode's definition from the cache by sequence number, or else read and cache it."""
         definition = self._known.get((name, sequence))
         if definition is None:
             definition = read_definition(get_state, name)
@@ -69,7 +71,7 @@ class Definitions:
 
 
 def read_sequence(get_state: GetState, name: str) -> int:
-    """Return how often a chaincode has been defined; 0 for never."""
+    """Return the sequence number of a chaincode's committed definition, or 0 if it has none."""
     data: Any = unmarshal(db_pb2.StateData, get_state(sequence_key(name)) or b"")
     sequence: int = data.Int64
     return sequence

@@ -83,7 +83,7 @@ class DeliverHandler:
                 async for envelope in requests:
                     status = common_pb2.SUCCESS
                     try:
-                        async for response in self._deliver(envelope):
+                        async for response in self._stream_requested_blocks(envelope):
                             with stream.sending():
                                 yield response
                     except _Refused as refused:
@@ -96,24 +96,26 @@ class DeliverHandler:
         except RpcError as error:
             await error.abort(context)
 
-    async def _deliver(self, envelope: common_pb2.Envelope) -> Blocks:
-        seek = self._seek(envelope)
+    async def _stream_requested_blocks(self, envelope: common_pb2.Envelope) -> Blocks:
+        """Yield a response for each block in a seek request's range, waiting for future blocks if it allows that."""
+        seek = self._parse_and_authorise_seek(envelope)
         number = seek.start
         while True:
             if seek.fail_if_not_ready and number >= self._channel.height(self._msp_id):
                 raise _Refused(common_pb2.NOT_FOUND, f"block {number} is not there yet")
             await self._channel.wait_for_height(number + 1, self._msp_id)
-            self._check_session(seek.creator)
+            self._check_client_identity(seek.creator)
             block = self._channel.ledger.block(number)
             assert block is not None  # below the height
-            if seek.headers_only and not _is_config(block):
+            if seek.headers_only and not _is_config_block(block):
                 block.ClearField("data")
             yield self._block_response(block)
             if number == seek.stop:
                 return
             number += 1
 
-    def _seek(self, envelope: common_pb2.Envelope) -> Seek:
+    def _parse_and_authorise_seek(self, envelope: common_pb2.Envelope) -> Seek:
+        """Check the timestamp, channel and signer of a request for blocks, and return the range that it asks for."""
         try:
             request = unpack_envelope(envelope)
             _check_timestamp(request)
@@ -123,15 +125,15 @@ class DeliverHandler:
         except MalformedMessage as error:
             raise _Refused(common_pb2.BAD_REQUEST, str(error)) from error
         creator = request.signature_header.creator
-        self._check_session(creator)
+        self._check_client_identity(creator)
         try:
             self._check(SignedData(envelope.payload, creator, envelope.signature))
         except AccessDenied as error:
             raise _Refused(common_pb2.FORBIDDEN, str(error)) from error
         if not seek.HasField("start") or not seek.HasField("stop"):
             raise _Refused(common_pb2.BAD_REQUEST, "start or stop is missing")
-        start = self._start(seek.start)
-        stop = self._stop(seek, start)
+        start = self._start_block_number(seek.start)
+        stop = self._stop_block_number(seek, start)
         if stop < start and seek.stop.WhichOneof("Type") == "specified":
             raise _Refused(common_pb2.BAD_REQUEST, f"start number {start} greater than stop number {stop}")
         return Seek(
@@ -142,7 +144,8 @@ class DeliverHandler:
             creator=creator,
         )
 
-    def _start(self, position: ab_pb2.SeekPosition) -> int:
+    def _start_block_number(self, position: ab_pb2.SeekPosition) -> int:
+        """Convert a seek position, such as oldest or newest, to the number of the first block to deliver."""
         height = self._channel.height(self._msp_id)
         kind = position.WhichOneof("Type")
         if kind == "oldest":
@@ -156,7 +159,8 @@ class DeliverHandler:
             return number
         raise _Refused(common_pb2.NOT_FOUND, "no such block to start at")
 
-    def _stop(self, seek: ab_pb2.SeekInfo, start: int) -> int:
+    def _stop_block_number(self, seek: ab_pb2.SeekInfo, start: int) -> int:
+        """Convert a seek request's stop position to the number of the last block to deliver."""
         kind = seek.stop.WhichOneof("Type")
         if kind == "specified":
             number: int = seek.stop.specified.number
@@ -165,12 +169,13 @@ class DeliverHandler:
             return start  # newest to newest is one block, however many come meanwhile
         return self._channel.height(self._msp_id) - 1 if kind == "newest" else 0
 
-    def _check_session(self, creator: bytes) -> None:
+    def _check_client_identity(self, creator: bytes) -> None:
+        """Refuse to deliver blocks if the client's certificate is invalid, revoked or expired."""
         try:
             identity = self._channel.config.msps.deserialize(creator)
         except InvalidIdentity as error:
             raise _Refused(common_pb2.FORBIDDEN, str(error)) from error
-        _check_expiry(identity)
+        _refuse_expired_certificate(identity)
 
 
 class DeliverService(events_pb2_grpc.DeliverServicer):  # type: ignore[misc]
@@ -204,12 +209,14 @@ class DeliverService(events_pb2_grpc.DeliverServicer):  # type: ignore[misc]
     async def Deliver(  # noqa: N802 -- gRPC's names, here and below
         self, request_iterator: AsyncIterator[common_pb2.Envelope], context: grpc.aio.ServicerContext
     ) -> Blocks:
+        """Handle the `Deliver` RPC, which streams full blocks in response to signed seek requests."""
         async for response in self._blocks(request_iterator, context):
             yield response
 
     async def DeliverFiltered(  # noqa: N802
         self, request_iterator: AsyncIterator[common_pb2.Envelope], context: grpc.aio.ServicerContext
     ) -> Blocks:
+        """Handle the `DeliverFiltered` RPC, which streams blocks reduced to transaction IDs, codes and event names."""
         async for response in self._filtered(request_iterator, context):
             yield response
 
@@ -218,11 +225,12 @@ class DeliverService(events_pb2_grpc.DeliverServicer):  # type: ignore[misc]
         request_iterator: AsyncIterator[common_pb2.Envelope],
         context: grpc.aio.ServicerContext,
     ) -> None:
+        """Reject the `DeliverWithPrivateData` RPC as unimplemented, because devnet has no private data collections."""
         await context.abort(grpc.StatusCode.UNIMPLEMENTED, NO_PRIVATE_DATA)
 
 
 def orderer_deliver(channel: Channel, msp_id: str, check: Callable[[SignedData], None]) -> DeliverHandler:
-    """Return the deliver side of the orderer's AtomicBroadcast service."""
+    """Return the handler for the orderer's `Deliver` RPC, which streams blocks without validation flags."""
     return DeliverHandler(
         channel,
         msp_id,
@@ -233,6 +241,7 @@ def orderer_deliver(channel: Channel, msp_id: str, check: Callable[[SignedData],
 
 
 def _check_timestamp(request: UnpackedEnvelope) -> None:
+    """Refuse a request for blocks whose timestamp is missing or more than 15 minutes from the current time."""
     header = request.channel_header
     if not header.HasField("timestamp"):
         raise _Refused(common_pb2.BAD_REQUEST, "channel header in envelope must contain timestamp")
@@ -243,12 +252,12 @@ def _check_timestamp(request: UnpackedEnvelope) -> None:
         raise _Refused(common_pb2.BAD_REQUEST, "envelope timestamp is more than 15m0s apart from current server time")
 
 
-def _check_expiry(identity: Identity) -> None:
+def _refuse_expired_certificate(identity: Identity) -> None:
     if identity.certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
         raise _Refused(common_pb2.FORBIDDEN, "deliver client identity expired")
 
 
-def _is_config(block: common_pb2.Block) -> bool:
+def _is_config_block(block: common_pb2.Block) -> bool:
     try:
         return bool(unpack_envelope(block.data.data[0]).channel_header.type == common_pb2.CONFIG)
     except (MalformedMessage, IndexError):

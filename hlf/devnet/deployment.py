@@ -1,4 +1,4 @@
-"""Which chaincodes an organisation's peer can run, and where: by configuration, or by package and approval.
+"""Resolve which chaincodes an organisation's peer can run, and the address of the process that serves each.
 
 A definition belongs to the channel, in the state of ``_lifecycle``. Each organisation chooses the process that serves
 it: devnet's configuration names one, or the organisation installs and approves a package, as on Fabric.
@@ -60,7 +60,7 @@ class Deployment:
         self._ledger = ledger
 
     def endorsement_info(self, channel_id: str, name: str, simulator: TxSimulator | None) -> EndorsementInfo:
-        """Return what is needed to run a chaincode.
+        """Return a chaincode's version, whether it needs initialising, and the server that runs it for this peer.
 
         The simulator records that the definition's sequence was read, so that what is endorsed now is invalid
         after an upgrade.
@@ -82,13 +82,15 @@ class Deployment:
             raise ChaincodeError(f"chaincode {name} not found")
         definition = self.definitions.at(name, sequence)
         return EndorsementInfo(
-            version=definition.version, enforce_init=definition.init_required, server=self._server(definition)
+            version=definition.version,
+            enforce_init=definition.init_required,
+            server=self._find_chaincode_server(definition),
         )
 
     def can_run(self, definition: ChaincodeDefinition) -> bool:
         """Return whether this peer can run a chaincode of the channel."""
         try:
-            self._server(definition)
+            self._find_chaincode_server(definition)
         except ChaincodeError:
             return False
         return True
@@ -103,7 +105,8 @@ class Deployment:
         servers = self.configured[definition.name].servers if definition.name in self.configured else {}
         return all(self.is_configured(definition, each) and servers[each].inside is not None for each in msp_ids)
 
-    def _server(self, definition: ChaincodeDefinition) -> ChaincodeServer:
+    def _find_chaincode_server(self, definition: ChaincodeDefinition) -> ChaincodeServer:
+        """Return where this organisation runs a chaincode, from devnet's configuration or its approved package."""
         if self.is_configured(definition, self.msp_id):
             return self.configured[definition.name].servers[self.msp_id]
         name = definition.name
@@ -127,11 +130,14 @@ class Deployment:
 
 
 def private_name(name: str, sequence: int) -> str:
-    """Return the name under which an organisation keeps its approval."""
+    """Return `name#sequence`, under which an organisation stores its approval of a chaincode definition."""
     return f"{name}#{sequence}"
 
 
 def read_source(get_private: Callable[[str], bytes | None], name: str, sequence: int) -> str | None:
-    """Return the package that an organisation approved for a definition ("" for none); None if it did not."""
+    """Return the ID of the package that an organisation approved for a chaincode definition.
+
+    The result is "" if the approval names no package, and None if there is no approval.
+    """
     fields = read_fields(get_private, CHAINCODE_SOURCES, private_name(name, sequence), LOCAL_PACKAGE_TYPE)
     return str(fields["PackageID"]) if fields is not None else None

@@ -47,7 +47,7 @@ async def call_endorser(
     simulation: Simulation | None = None,
     evaluate: bool = False,
 ) -> tuple[Response, Simulation | None]:
-    """Ask one endorser.
+    """Send a proposal to one endorser, and return its successful response together with its simulation.
 
     Args:
         endorser: The endorser to ask.
@@ -108,7 +108,7 @@ class Endorsement:
         self.responses: dict[str, Response] = {}
 
     async def collect_from(self, organisations: Sequence[str]) -> None:
-        """Ask the organisations that the client named, all of them.
+        """Collect an endorsement of the proposal from every organisation that the client has named.
 
         Raises:
             RpcError: One has no peer with this chaincode, or did not endorse.
@@ -122,15 +122,15 @@ class Endorsement:
         wanted = list(dict.fromkeys(organisations))
         try:
             if self._once:
-                await self._ask(wanted[:1])
-            await self._ask(wanted)
+                await self._request_endorsements(wanted[:1])
+            await self._request_endorsements(wanted)
         finally:
-            self._cancel()
+            self._cancel_pending_requests()
         if self._failed:
-            raise self._insufficient()
+            raise self._insufficient_endorsements_error()
 
     async def collect(self, chaincode: str, *, speculate: bool) -> None:
-        """Ask as many organisations as the policies need.
+        """Collect endorsements of the proposal from enough organisations to satisfy the endorsement policies.
 
         Args:
             chaincode: The chaincode that is called.
@@ -140,13 +140,13 @@ class Endorsement:
         Raises:
             RpcError: There are not enough endorsers, or not enough equal endorsements.
         """
-        guess = self._layout((chaincode,))
+        guess = self._minimal_endorser_set((chaincode,))
         first = self._local if self._local in self._endorsers else guess[0] if guess else None
         if first is None:
             raise _no_combination_error()
         try:
             for msp_id in (first, *guess) if speculate and not self._once else (first,):
-                self._call(msp_id)
+                self._start_endorsement_request(msp_id)
             try:
                 response = await self._calls[first]
             except EndorserFailed as failed:
@@ -158,12 +158,13 @@ class Endorsement:
                 ) from failed
             self.responses[first] = response
             namespaces = tuple(call.name for call in response.interest.chaincodes) or (chaincode,)
-            await self._complete(namespaces)
+            await self._collect_until_policies_met(namespaces)
         finally:
-            self._cancel()
+            self._cancel_pending_requests()
 
-    async def _complete(self, namespaces: tuple[str, ...]) -> None:
-        layout = self._layout(namespaces)
+    async def _collect_until_policies_met(self, namespaces: tuple[str, ...]) -> None:
+        """Ask further endorsers, replacing those that fail, until the chaincodes' endorsement policies are met."""
+        layout = self._minimal_endorser_set(namespaces)
         if not layout:
             raise _no_combination_error()
         while layout:
@@ -171,19 +172,20 @@ class Endorsement:
             if not missing:
                 self.responses = {each: self.responses[each] for each in layout}
                 return
-            await self._ask(missing)
-            layout = self._layout(namespaces)
-        raise self._insufficient()
+            await self._request_endorsements(missing)
+            layout = self._minimal_endorser_set(namespaces)
+        raise self._insufficient_endorsements_error()
 
-    async def _ask(self, organisations: Sequence[str]) -> None:
+    async def _request_endorsements(self, organisations: Sequence[str]) -> None:
+        """Request endorsements from organisations in parallel, recording failures and mismatching results."""
         for msp_id in organisations:
-            self._call(msp_id)
+            self._start_endorsement_request(msp_id)
         await asyncio.wait([self._calls[each] for each in organisations])
         for msp_id in organisations:
             try:
                 response = self._calls[msp_id].result()
             except EndorserFailed as failed:
-                self._fail(msp_id, str(failed))
+                self._record_endorser_failure(msp_id, str(failed))
                 continue
             expected = next(iter(self.responses.values()), response)
             if response.payload != expected.payload:
@@ -192,12 +194,12 @@ class Endorsement:
                     next(iter(self.responses)),
                     msp_id,
                 )
-                self._fail(msp_id, "ProposalResponsePayloads do not match")
+                self._record_endorser_failure(msp_id, "ProposalResponsePayloads do not match")
                 continue
             self.responses[msp_id] = response
 
-    def _layout(self, namespaces: tuple[str, ...]) -> tuple[str, ...]:
-        """Return a minimal set of organisations that satisfies the policies, or an empty tuple if there is none.
+    def _minimal_endorser_set(self, namespaces: tuple[str, ...]) -> tuple[str, ...]:
+        """Return a minimal set of organisations that satisfies the endorsement policies, or () if there is none.
 
         Policies are monotone, so this starts with all organisations and drops each one that is not needed. It tries to
         drop them in random order, as Fabric does, but the gateway's own later, and those already asked last.
@@ -213,11 +215,13 @@ class Endorsement:
                 chosen = without
         return tuple(sorted(chosen, key=lambda each: each != self._local))
 
-    def _call(self, msp_id: str) -> None:
+    def _start_endorsement_request(self, msp_id: str) -> None:
+        """Start an asyncio task that asks one organisation to endorse the proposal, unless it was asked already."""
         if msp_id not in self._calls:
             self._calls[msp_id] = asyncio.create_task(self._endorse(msp_id))
 
     async def _endorse(self, msp_id: str) -> Response:
+        """Get one organisation's endorsement, reusing an earlier simulation if the chaincode is to run only once."""
         response, simulation = await call_endorser(
             self._endorsers[msp_id], self._signed, local=msp_id == self._local, simulation=self._simulation
         )
@@ -225,17 +229,17 @@ class Endorsement:
             self._simulation = simulation
         return response
 
-    def _fail(self, msp_id: str, message: str) -> None:
+    def _record_endorser_failure(self, msp_id: str, message: str) -> None:
         self._failed.add(msp_id)
         self._errors.append(error_detail(self._endorsers[msp_id].address, msp_id, message))
 
-    def _cancel(self) -> None:
+    def _cancel_pending_requests(self) -> None:
         for call in self._calls.values():
             if not call.cancel() and not call.cancelled():
                 call.exception()  # retrieve the exception, so that asyncio does not log it
         self._calls.clear()  # a failed call refers to this object, and so would keep the proposal alive
 
-    def _insufficient(self) -> RpcError:
+    def _insufficient_endorsements_error(self) -> RpcError:
         return RpcError(
             grpc.StatusCode.ABORTED,
             "failed to collect enough transaction endorsements, see attached details for more info",
@@ -244,6 +248,7 @@ class Endorsement:
 
 
 def _no_combination_error() -> RpcError:
+    """Return the gRPC error for an endorsement policy that no combination of available peers can satisfy."""
     return RpcError(
         grpc.StatusCode.FAILED_PRECONDITION,
         "no combination of peers can be derived which satisfy the endorsement policy: "

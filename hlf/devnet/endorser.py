@@ -1,4 +1,4 @@
-"""The endorser: checks a proposal, runs the chaincode on a snapshot, and signs what came out.
+"""The endorser, which checks a transaction proposal, runs the chaincode on a snapshot, and signs the result.
 
 Order and texts of the checks are those of Fabric's ``core/endorser``, because clients show them to people.
 """
@@ -108,7 +108,9 @@ class Endorser:
     async def process_proposal(
         self, signed: proposal_pb2.SignedProposal, simulation: Simulation | None = None, *, evaluate: bool = False
     ) -> tuple[proposal_response_pb2.ProposalResponse, Simulation | None]:
-        """Simulate and endorse; failures of the simulation are responses with status 500 and no payload.
+        """Check a transaction proposal, run its chaincode, and return the signed response and the simulation.
+
+        A failed simulation gives a response with status 500 and no payload.
 
         Args:
             signed: The proposal.
@@ -119,13 +121,13 @@ class Endorser:
         Raises:
             ProposalRefused: The proposal or its sender is not acceptable.
         """
-        proposal = self._unpack(signed)
+        proposal = self._unpack_or_refuse(signed)
         channel_id = proposal.channel_id
         if channel_id not in ("", self._ledger.channel_id):
-            return _failure(f"channel '{channel_id}' not found"), None
-        self._validate(proposal, signed)
+            return _failed_proposal_response(f"channel '{channel_id}' not found"), None
+        self._validate_proposal(proposal, signed)
         if channel_id:
-            self._check_channel(proposal, signed)
+            self._check_duplicate_and_access(proposal, signed)
         try:
             if self._faults.active:
                 self._faults.before_endorsement(self.msp_id)
@@ -133,10 +135,13 @@ class Endorser:
                 simulation = await self._simulate(proposal, signed, evaluate and not self._faults.active)
         except (ChaincodeError, SimulationError) as error:
             _log.warning("%s: failed to invoke chaincode %s: %s", self.msp_id, proposal.chaincode, error)
-            return _failure(str(error)), None
-        return self._respond(channel_id, simulation), simulation
+            return _failed_proposal_response(str(error)), None
+        return self._build_proposal_response(channel_id, simulation), simulation
 
-    def _respond(self, channel_id: str, simulation: Simulation) -> proposal_response_pb2.ProposalResponse:
+    def _build_proposal_response(
+        self, channel_id: str, simulation: Simulation
+    ) -> proposal_response_pb2.ProposalResponse:
+        """Build the response to a simulated proposal, with an endorsement unless it failed or was only a query."""
         response = simulation.response
         if response.status >= 500:
             return proposal_response_pb2.ProposalResponse(response=response, payload=simulation.payload)
@@ -152,30 +157,32 @@ class Endorser:
             endorsement=endorse(payload, self._signer),
             payload=payload,
             response=response,
-            interest=self._interest(simulation.namespaces),
+            interest=self._chaincode_interest(simulation.namespaces),
         )
 
-    def _interest(self, namespaces: tuple[str, ...]) -> proposal_response_pb2.ChaincodeInterest:
-        # The chaincodes whose endorsement policies the transaction must meet. System chaincodes do not count.
+    def _chaincode_interest(self, namespaces: tuple[str, ...]) -> proposal_response_pb2.ChaincodeInterest:
+        """Return a `ChaincodeInterest` listing the chaincodes whose endorsement policies a transaction must meet."""
         calls = [proposal_response_pb2.ChaincodeCall(name=each) for each in namespaces if not self._is_system(each)]
         return proposal_response_pb2.ChaincodeInterest(chaincodes=calls)
 
-    def _unpack(self, signed: proposal_pb2.SignedProposal) -> UnpackedProposal:
+    def _unpack_or_refuse(self, signed: proposal_pb2.SignedProposal) -> UnpackedProposal:
+        """Parse a signed proposal, refusing it if it is malformed, names no chaincode or has an expired signer."""
         try:
             proposal = unpack_proposal(signed.proposal_bytes)
         except MalformedMessage as error:
             raise ProposalRefused(str(error)) from error
-        if _has_expired(proposal.creator):
+        if _creator_certificate_has_expired(proposal.creator):
             raise ProposalRefused("proposal client identity expired", filtered=True)
         if not proposal.chaincode:
             raise ProposalRefused("ChaincodeHeaderExtension.ChaincodeId.Name is empty")
         return proposal
 
-    def _validate(self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal) -> None:
+    def _validate_proposal(self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal) -> None:
+        """Raise `ProposalRefused` unless a proposal's header, transaction ID and creator's signature are valid."""
         header = proposal.channel_header
         expected = compute_tx_id(proposal.signature_header.nonce, proposal.creator)
         if header.type not in (common_pb2.ENDORSER_TRANSACTION, common_pb2.CONFIG):
-            reason = f"invalid header type {_header_type(header.type)}"
+            reason = f"invalid header type {_header_type_name(header.type)}"
         elif header.epoch != 0:
             reason = "epoch is non-zero"
         elif not proposal.signature_header.nonce:
@@ -187,11 +194,12 @@ class Endorser:
         elif not signed.signature:
             reason = "empty signature bytes"
         else:
-            reason = self._authenticate(proposal, signed)
+            reason = self._authentication_problem(proposal, signed)
         if reason:
             raise ProposalRefused(f"error validating proposal: {reason}")
 
-    def _authenticate(self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal) -> str:
+    def _authentication_problem(self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal) -> str:
+        """Return why a proposal's creator or signature is not accepted, or "" if both are valid."""
         channel_id = proposal.channel_id
         try:
             claimed = Identity.deserialize(proposal.creator)
@@ -208,7 +216,8 @@ class Endorser:
             return f"access denied: channel [{channel_id}] creator org [{claimed.msp_id}]"
         return ""
 
-    def _check_channel(self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal) -> None:
+    def _check_duplicate_and_access(self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal) -> None:
+        """Refuse a proposal whose transaction ID is already on the ledger, or whose creator may not propose."""
         if self._ledger.tx_exists(proposal.tx_id):
             raise ProposalRefused(f"duplicate transaction found [{proposal.tx_id}]. Creator [{proposal.creator.hex()}]")
         if not self._is_system(proposal.chaincode):  # those check for themselves
@@ -220,29 +229,31 @@ class Endorser:
     async def _simulate(
         self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal, evaluate: bool
     ) -> Simulation:
-        """Run the chaincode.
+        """Run a proposal's chaincode, on a new ledger snapshot if it needs one, and return the result unsigned.
 
         Raises:
             ChaincodeError: There is no such chaincode, or it did not answer.
             SimulationError: It did what a simulation may not.
         """
         if proposal.channel_id == "" or proposal.chaincode in _WITHOUT_SIMULATOR:
-            return await self._run(proposal, signed, None, evaluate)
+            return await self._execute_chaincode(proposal, signed, None, evaluate)
         with self._new_simulator(proposal.tx_id) as simulator:
-            return await self._run(proposal, signed, simulator, evaluate)
+            return await self._execute_chaincode(proposal, signed, simulator, evaluate)
 
     def _new_simulator(self, tx_id: str) -> TxSimulator:
+        """Return a transaction simulator on the current ledger, or on an older snapshot if this peer is made to lag."""
         if self._faults.active and (snapshot := self._faults.lagging_snapshot(self.msp_id)) is not None:
             return TxSimulator(snapshot, tx_id)
         return self._ledger.new_simulator(tx_id)
 
-    async def _run(
+    async def _execute_chaincode(
         self,
         proposal: UnpackedProposal,
         signed: proposal_pb2.SignedProposal,
         simulator: TxSimulator | None,
         evaluate: bool,
     ) -> Simulation:
+        """Execute a proposal's chaincode with a simulator, and return its response and the payload to endorse."""
         name = proposal.chaincode
         try:
             info = self._endorsement_info(proposal.channel_id, name, simulator)
@@ -284,6 +295,7 @@ class EndorserService(peer_pb2_grpc.EndorserServicer):  # type: ignore[misc]
     async def ProcessProposal(  # noqa: N802 -- gRPC's name
         self, request: proposal_pb2.SignedProposal, context: grpc.aio.ServicerContext
     ) -> proposal_response_pb2.ProposalResponse:
+        """Handle the `ProcessProposal` RPC, which simulates and endorses a signed transaction proposal."""
         try:
             response, _ = await self._endorser.process_proposal(request)
         except ProposalRefused as error:
@@ -291,7 +303,7 @@ class EndorserService(peer_pb2_grpc.EndorserServicer):  # type: ignore[misc]
         return response
 
 
-def _has_expired(creator: bytes) -> bool:
+def _creator_certificate_has_expired(creator: bytes) -> bool:
     try:
         end = Identity.deserialize(creator).certificate.not_valid_after_utc
     except ValueError:
@@ -299,10 +311,11 @@ def _has_expired(creator: bytes) -> bool:
     return end < datetime.datetime.now(datetime.UTC)
 
 
-def _failure(message: str) -> proposal_response_pb2.ProposalResponse:
+def _failed_proposal_response(message: str) -> proposal_response_pb2.ProposalResponse:
+    """Return a `ProposalResponse` with status 500 and this error message."""
     return proposal_response_pb2.ProposalResponse(response=proposal_response_pb2.Response(status=500, message=message))
 
 
-def _header_type(number: int) -> str:
+def _header_type_name(number: int) -> str:
     types = common_pb2.HeaderType
     return types.Name(number) if number in types.values() else str(number)

@@ -19,9 +19,9 @@ from hlf.protoutil import (
 
 def chaincode_events(block: common_pb2.Block) -> Iterator[chaincode_event_pb2.ChaincodeEvent]:
     """Yield the events of a block's valid transactions, in their order."""
-    for envelope, code in _transactions(block):
+    for envelope, code in _parsable_transactions(block):
         if code == transaction_pb2.VALID and envelope.channel_header.type == common_pb2.ENDORSER_TRANSACTION:
-            event = _event(envelope)
+            event = _chaincode_event_of(envelope)
             if event is not None and event.event_name and event.tx_id:
                 yield event
 
@@ -29,21 +29,21 @@ def chaincode_events(block: common_pb2.Block) -> Iterator[chaincode_event_pb2.Ch
 def filtered_block(block: common_pb2.Block) -> events_pb2.FilteredBlock:
     """Return the filtered block, which has only transaction ids, validation codes and event names."""
     filtered = events_pb2.FilteredBlock(number=block.header.number)
-    for envelope, code in _transactions(block):
+    for envelope, code in _parsable_transactions(block):
         header = envelope.channel_header
         filtered.channel_id = header.channel_id
         transaction = filtered.filtered_transactions.add(txid=header.tx_id, type=header.type, tx_validation_code=code)
         if header.type == common_pb2.ENDORSER_TRANSACTION:
             transaction.transaction_actions.SetInParent()
-            event = _event(envelope)
+            event = _chaincode_event_of(envelope)
             if event is not None:
                 event.ClearField("payload")
                 transaction.transaction_actions.chaincode_actions.add(chaincode_event=event)
     return filtered
 
 
-def _transactions(block: common_pb2.Block) -> Iterator[tuple[UnpackedEnvelope, int]]:
-    """Yield what can be read of a block, with its validation code; clients cannot use the rest."""
+def _parsable_transactions(block: common_pb2.Block) -> Iterator[tuple[UnpackedEnvelope, int]]:
+    """Yield (envelope, validation code) for each transaction in a block, skipping malformed envelopes."""
     flags = block.metadata.metadata[TRANSACTIONS_FILTER]
     for data, code in zip(block.data.data, flags or bytes(len(block.data.data)), strict=True):
         try:
@@ -52,7 +52,8 @@ def _transactions(block: common_pb2.Block) -> Iterator[tuple[UnpackedEnvelope, i
             continue
 
 
-def _event(envelope: UnpackedEnvelope) -> chaincode_event_pb2.ChaincodeEvent | None:
+def _chaincode_event_of(envelope: UnpackedEnvelope) -> chaincode_event_pb2.ChaincodeEvent | None:
+    """Return the chaincode event that a transaction emitted, or None if it has none or is malformed."""
     try:
         action = unpack_transaction(envelope.payload.data).chaincode_action
         event = unmarshal(chaincode_event_pb2.ChaincodeEvent, action.events)

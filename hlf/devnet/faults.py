@@ -49,7 +49,7 @@ class Faults:
         self._ledger, self._committer, self._orderer = ledger, committer, orderer
 
     def clear(self) -> None:
-        """End all faults; what they held up goes on."""
+        """End all injected faults, so that stalled ordering resumes and lagging peers catch up."""
         self._failing.clear()
         self._altering.clear()
         self._commit_status.clear()
@@ -63,17 +63,17 @@ class Faults:
         self.active = False
 
     def fail_endorsement(self, msp_id: str, nth: int = 1) -> None:
-        """Fail the organisation's n-th endorsement from now on, once."""
+        """Make one future endorsement of an organisation fail: the n-th, counted from now."""
         self._failing[msp_id].append(nth)
         self.active = True
 
     def alter_endorsements(self, msp_id: str, times: int = 1) -> None:
-        """Let the organisation endorse something else, so that payloads do not match."""
+        """Make an organisation's next endorsements sign an altered result, which will not match the others'."""
         self._altering[msp_id] += times
         self.active = True
 
     def delay_commit_status(self, msp_id: str, seconds: float) -> None:
-        """Hold every commit status of the organisation's gateway back."""
+        """Make an organisation's gateway delay every response to a commit status request by this many seconds."""
         self._commit_status[msp_id] = seconds
         self.active = True
 
@@ -88,6 +88,7 @@ class Faults:
         self.active = True
 
     def resume_ordering(self) -> None:
+        """Let the orderer create blocks again after `stall_ordering`."""
         self._attached_orderer().resume()
 
     def reorder(self) -> None:
@@ -103,30 +104,31 @@ class Faults:
         return len(streams)
 
     def lag(self, msp_id: str) -> None:
-        """Keep the organisation's peer at the present block: it endorses, reports and delivers as of now."""
+        """Freeze an organisation's peer at the current block, so that it serves stale state until `catch_up`."""
         if msp_id not in self._lagging:
             assert self._ledger is not None
             self._lagging[msp_id] = _Lag(self._ledger)
             self.active = True
 
     def catch_up(self, msp_id: str) -> None:
-        """End the organisation's lag."""
+        """End the simulated lag of an organisation's peer, so that it sees the newest blocks again."""
         lag = self._lagging.pop(msp_id, None)
         if lag is not None:
             lag.end()
 
     def fill_disk(self) -> None:
         """Let every block fail to be written as on a full disk, until `clear` or `free_disk`."""
-        self._attached_committer().before_commit = _disk_full
+        self._attached_committer().before_commit = _raise_disk_full_error
         self.active = True
 
     def free_disk(self) -> None:
+        """End the simulated full disk, so that blocks can be written again."""
         self._attached_committer().before_commit = None
 
     # Hooks for the services, which call them only while `active`, except for `stream`.
 
     def before_endorsement(self, msp_id: str) -> None:
-        """Count an endorsement.
+        """Count an organisation's endorsement, and raise an error if it is the one that was scheduled to fail.
 
         Raises:
             ChaincodeError: This one is to fail.
@@ -138,7 +140,7 @@ class Faults:
                 raise ChaincodeError("this endorsement fails on request")
 
     def alter_endorsement(self, msp_id: str, payload: bytes) -> bytes:
-        """Return the payload to endorse, or another one."""
+        """Return a proposal response payload, with its result altered if that fault is pending for the organisation."""
         if self._altering[msp_id] <= 0:
             return payload
         self._altering[msp_id] -= 1
@@ -150,7 +152,7 @@ class Faults:
         return altered
 
     async def before_commit_status(self, msp_id: str) -> None:
-        """Wait as long as a commit status is to be held back."""
+        """Wait for the injected delay of an organisation's commit status responses, or for ever if they are dropped."""
         if msp_id in self._commit_status:
             seconds = self._commit_status[msp_id]
             if seconds is None:
@@ -159,11 +161,12 @@ class Faults:
                 await asyncio.sleep(seconds)
 
     def lagging_snapshot(self, msp_id: str) -> Snapshot | None:
-        """Return the ledger as a lagging peer has it; None if it does not lag."""
+        """Return the ledger snapshot at which an organisation's peer is frozen, or None if it does not lag."""
         lag = self._lagging.get(msp_id)
         return lag.snapshot() if lag is not None else None
 
     def lagging_height(self, msp_id: str) -> int | None:
+        """Return the ledger height at which an organisation's peer is frozen, or None if it does not lag."""
         lag = self._lagging.get(msp_id)
         return lag.height if lag is not None else None
 
@@ -188,25 +191,28 @@ class Faults:
             yield stream
         except asyncio.CancelledError:
             if stream.was_cut and task.uncancel() == 0:
-                _raise_cut()
+                _raise_stream_cut_error()
             raise
         finally:
             self._streams[msp_id].discard(stream)
 
     def _attached_orderer(self) -> Orderer:
+        """Return the orderer on which faults act, which `attach` must have set."""
         assert self._orderer is not None
         return self._orderer
 
     def _attached_committer(self) -> Committer:
+        """Return the block committer on which faults act, which `attach` must have set."""
         assert self._committer is not None
         return self._committer
 
 
-def _raise_cut() -> NoReturn:
+def _raise_stream_cut_error() -> NoReturn:
+    """Raise the gRPC UNAVAILABLE error for a stream that fault injection has ended."""
     raise RpcError(grpc.StatusCode.UNAVAILABLE, "this stream was cut on request") from None
 
 
-def _disk_full() -> NoReturn:
+def _raise_disk_full_error() -> NoReturn:
     raise sqlite3.OperationalError("database or disk is full")
 
 
@@ -231,9 +237,10 @@ class OpenStream:
         yield
         self._sends = False
         if self.was_cut:
-            _raise_cut()
+            _raise_stream_cut_error()
 
     def cut(self) -> None:
+        """End the gRPC stream as an injected fault: at once, or after the message that is being sent."""
         self.was_cut = True
         if not self._sends:
             self._task.cancel()
@@ -246,7 +253,7 @@ class _SharedSnapshot(Snapshot):
         self.__dict__.update(pinned.__dict__)
 
     def close(self) -> None:
-        pass
+        """Do nothing, because other transaction simulators still use the underlying ledger snapshot."""
 
 
 class _Lag:
@@ -259,8 +266,10 @@ class _Lag:
         self.ended = asyncio.Event()
 
     def snapshot(self) -> Snapshot:
+        """Return a view of the lagging peer's frozen ledger snapshot, which a simulator may safely close."""
         return _SharedSnapshot(self._pinned)
 
     def end(self) -> None:
+        """Release the lagging peer's frozen ledger snapshot, and wake the callers that wait for it to catch up."""
         self._pinned.close()
         self.ended.set()

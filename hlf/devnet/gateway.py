@@ -71,6 +71,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
     async def Evaluate(  # noqa: N802 -- gRPC's names, here and below
         self, request: gateway_pb2.EvaluateRequest, context: grpc.aio.ServicerContext
     ) -> gateway_pb2.EvaluateResponse:
+        """Handle the `Evaluate` RPC, which runs a proposal as a query on one peer."""
         try:
             return await self._evaluate(request)
         except RpcError as error:
@@ -79,6 +80,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
     async def Endorse(  # noqa: N802
         self, request: gateway_pb2.EndorseRequest, context: grpc.aio.ServicerContext
     ) -> gateway_pb2.EndorseResponse:
+        """Handle the `Endorse` RPC, which collects endorsements and returns the transaction for the client to sign."""
         try:
             return await self._endorse(request)
         except RpcError as error:
@@ -87,6 +89,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
     async def Submit(  # noqa: N802
         self, request: gateway_pb2.SubmitRequest, context: grpc.aio.ServicerContext
     ) -> gateway_pb2.SubmitResponse:
+        """Handle the `Submit` RPC, which passes a signed transaction to the orderer."""
         try:
             return self._submit(request)
         except RpcError as error:
@@ -95,6 +98,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
     async def CommitStatus(  # noqa: N802
         self, request: gateway_pb2.SignedCommitStatusRequest, context: grpc.aio.ServicerContext
     ) -> gateway_pb2.CommitStatusResponse:
+        """Handle the `CommitStatus` RPC, which waits for a transaction's validation code and block number."""
         try:
             return await self._commit_status(request)
         except RpcError as error:
@@ -103,6 +107,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
     async def ChaincodeEvents(  # noqa: N802
         self, request: gateway_pb2.SignedChaincodeEventsRequest, context: grpc.aio.ServicerContext
     ) -> AsyncIterator[gateway_pb2.ChaincodeEventsResponse]:
+        """Handle the `ChaincodeEvents` RPC, which streams a chaincode's events as their blocks are committed."""
         try:
             with self._faults.stream(self._msp_id) as stream:
                 async for response in self._chaincode_events(request):
@@ -112,16 +117,17 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
             await error.abort(context)
 
     async def _evaluate(self, request: gateway_pb2.EvaluateRequest) -> gateway_pb2.EvaluateResponse:
+        """Run a query on a peer that has the chaincode, preferring the gateway's own organisation."""
         signed = request.proposed_transaction
         try:
-            proposal = _unpack(signed)
+            proposal = _unpack_and_check_proposal(signed)
         except ValueError as error:
             raise RpcError(_INVALID, f"failed to unpack transaction proposal: {error}") from error
         self._check_channel(proposal.channel_id)
         name = proposal.spec.chaincode_id.name
         targets = list(request.target_organizations)
         protected = bool(proposal.transient) and not targets
-        available = self._with_chaincode(name)
+        available = self._endorsers_with_chaincode(name)
         wanted = [self._msp_id] if protected else targets or list(available)
         candidates = random.sample(wanted, len(wanted))
         candidates = sorted((each for each in candidates if each in available), key=lambda each: each != self._msp_id)
@@ -133,11 +139,12 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
                     f"to protect transient data: {reason}"
                 )
             raise RpcError(grpc.StatusCode.FAILED_PRECONDITION, reason)
-        return gateway_pb2.EvaluateResponse(result=await self._evaluate_on(candidates, signed))
+        return gateway_pb2.EvaluateResponse(result=await self._evaluate_with_failover(candidates, signed))
 
-    async def _evaluate_on(
+    async def _evaluate_with_failover(
         self, candidates: Sequence[str], signed: proposal_pb2.SignedProposal
     ) -> proposal_response_pb2.Response:
+        """Try a query on each organisation's peer in turn, until one answers or a failure rules out a retry."""
         details = []
         for msp_id in candidates:
             endorser = self._endorsers[msp_id]
@@ -157,6 +164,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         raise RpcError(code, "failed to evaluate transaction, see attached details for more info", details)
 
     async def _endorse(self, request: gateway_pb2.EndorseRequest) -> gateway_pb2.EndorseResponse:
+        """Collect the endorsements that a proposal needs, and assemble them into an unsigned transaction."""
         signed = request.proposed_transaction
         if not signed.proposal_bytes:
             raise RpcError(_INVALID, "the proposed transaction must contain a signed proposal")
@@ -166,13 +174,13 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
             raise RpcError(_INVALID, str(error)) from error
         name = proposal.spec.chaincode_id.name
         here = proposal.channel_id == self._channel.id
-        if not request.endorsing_organizations and not (here and self._is_defined(name)):
+        if not request.endorsing_organizations and not (here and self._is_chaincode_defined(name)):
             raise RpcError(
                 grpc.StatusCode.FAILED_PRECONDITION,
                 "no combination of peers can be derived which satisfy the endorsement policy: "
                 f"No metadata was found for chaincode {name} in channel {proposal.channel_id}",
             )
-        endorsers = self._with_chaincode(name) if here else {}
+        endorsers = self._endorsers_with_chaincode(name) if here else {}
         definition = self._channel.definitions.current(name) if endorsers and not self._faults.active else None
         once = self._once or (definition is not None and self._is_in_process(definition, endorsers))
         endorsement = Endorsement(endorsers, signed, self._msp_id, self._policy, once=once)
@@ -185,6 +193,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         return gateway_pb2.EndorseResponse(prepared_transaction=transaction)
 
     def _submit(self, request: gateway_pb2.SubmitRequest) -> gateway_pb2.SubmitResponse:
+        """Pass a signed transaction to the orderer, and raise `RpcError` if it is rejected."""
         if not request.HasField("prepared_transaction"):
             raise RpcError(_INVALID, "a prepared transaction is required")
         if not request.prepared_transaction.signature:
@@ -203,6 +212,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         raise RpcError(grpc.StatusCode.UNAVAILABLE, "no orderers could successfully process transaction", [detail])
 
     async def _commit_status(self, signed: gateway_pb2.SignedCommitStatusRequest) -> gateway_pb2.CommitStatusResponse:
+        """Authorise a commit status request, wait for the transaction, and return its validation code and block."""
         if not signed.request:
             raise RpcError(_INVALID, "a commit status request is required")
         try:
@@ -226,6 +236,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
     async def _chaincode_events(
         self, signed: gateway_pb2.SignedChaincodeEventsRequest
     ) -> AsyncIterator[gateway_pb2.ChaincodeEventsResponse]:
+        """Authorise a request for a chaincode's events, and yield them block by block from its start position."""
         if not signed.request:
             raise RpcError(_INVALID, "a chaincode events request is required")
         try:
@@ -245,6 +256,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
                 yield gateway_pb2.ChaincodeEventsResponse(events=matching, block_number=block.header.number)
 
     def _start_block(self, request: gateway_pb2.ChaincodeEventsRequest) -> int:
+        """Return the number of the block at which a requested stream of chaincode events starts."""
         if request.after_transaction_id:
             status = self._channel.ledger.tx_status(request.after_transaction_id)
             if status is not None:
@@ -258,7 +270,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
             raise RpcError(_INVALID, f"invalid start position type: *orderer.SeekPosition_{name.removeprefix('Seek')}")
         return self._channel.height(self._msp_id)
 
-    def _with_chaincode(self, name: str) -> dict[str, Endorser]:
+    def _endorsers_with_chaincode(self, name: str) -> dict[str, Endorser]:
         if name in SYSTEM_CHAINCODES:
             return dict(self._endorsers)
         definition = self._channel.definitions.current(name)
@@ -266,7 +278,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
             return {}
         return {msp_id: each for msp_id, each in self._endorsers.items() if self._can_run(msp_id, definition)}
 
-    def _is_defined(self, name: str) -> bool:
+    def _is_chaincode_defined(self, name: str) -> bool:
         return name in SYSTEM_CHAINCODES or self._channel.definitions.current(name) is not None
 
     def _policy(self, chaincodes: Sequence[str]) -> Callable[[tuple[str, ...]], bool]:
@@ -282,6 +294,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         return satisfied
 
     def _check_channel(self, channel_id: str, code: grpc.StatusCode = grpc.StatusCode.UNAVAILABLE) -> None:
+        """Raise `RpcError` if a request names a channel other than devnet's single channel."""
         if channel_id != self._channel.id:
             raise RpcError(
                 code,
@@ -296,6 +309,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         signed: gateway_pb2.SignedCommitStatusRequest | gateway_pb2.SignedChaincodeEventsRequest,
         identity: bytes,
     ) -> None:
+        """Raise PERMISSION_DENIED unless the channel's access control list lets a request's signer use the resource."""
         if not channel_id:
             reason = "Invalid channel ID name during check policy on signed data. Name must be different from nil."
         elif channel_id != self._channel.id:
@@ -310,7 +324,8 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         raise RpcError(grpc.StatusCode.PERMISSION_DENIED, reason)
 
 
-def _unpack(signed: proposal_pb2.SignedProposal) -> UnpackedProposal:
+def _unpack_and_check_proposal(signed: proposal_pb2.SignedProposal) -> UnpackedProposal:
+    """Parse a signed proposal, raising `ValueError` if it is empty or names no channel or chaincode."""
     if not signed.proposal_bytes:
         raise ValueError("a signed proposal is required")
     proposal = unpack_proposal(signed.proposal_bytes)

@@ -42,7 +42,7 @@ def genesis_block(
     anchor_peers: AnchorPeers,
     batch: BatchSettings = _DEFAULT_BATCH,
 ) -> common_pb2.Block:
-    """Make a channel's first block.
+    """Build a channel's genesis block, which holds its initial configuration of organisations and orderer.
 
     Args:
         channel_id: The channel's name.
@@ -53,13 +53,13 @@ def genesis_block(
         batch: How blocks are cut.
     """
     root = configtx_pb2.ConfigGroup(mod_policy=_ADMINS)
-    _set(root, "HashingAlgorithm", configuration_pb2.HashingAlgorithm(name="SHA256"))
+    _set_config_value(root, "HashingAlgorithm", configuration_pb2.HashingAlgorithm(name="SHA256"))
     # Fabric's blocks hash their data flat; a peer refuses any other width of the tree.
-    _set(root, "BlockDataHashingStructure", configuration_pb2.BlockDataHashingStructure(width=2**32 - 1))
+    _set_config_value(root, "BlockDataHashingStructure", configuration_pb2.BlockDataHashingStructure(width=2**32 - 1))
     _set_capability(root, "V3_0")
     _set_meta_policies(root, _META)
-    root.groups["Application"].CopyFrom(_application(organizations, anchor_peers))
-    root.groups["Orderer"].CopyFrom(_orderer(orderer, orderer_address, batch))
+    root.groups["Application"].CopyFrom(_application_config_group(organizations, anchor_peers))
+    root.groups["Orderer"].CopyFrom(_orderer_config_group(orderer, orderer_address, batch))
 
     signature = signature_header(b"")
     header = channel_header(
@@ -67,17 +67,30 @@ def genesis_block(
     )
     config = configtx_pb2.ConfigEnvelope(config=configtx_pb2.Config(channel_group=root))
     payload = common_pb2.Payload(
-        header=common_pb2.Header(channel_header=_bytes(header), signature_header=_bytes(signature)), data=_bytes(config)
+        header=common_pb2.Header(
+            channel_header=_serialize_deterministically(header),
+            signature_header=_serialize_deterministically(signature),
+        ),
+        data=_serialize_deterministically(config),
     )
-    block = new_block(0, b"", [_bytes(common_pb2.Envelope(payload=_bytes(payload)))])
+    block = new_block(
+        0, b"", [_serialize_deterministically(common_pb2.Envelope(payload=_serialize_deterministically(payload)))]
+    )
     last = common_pb2.LastConfig(index=0)
-    block.metadata.metadata[LAST_CONFIG] = _bytes(common_pb2.Metadata(value=_bytes(last)))
+    block.metadata.metadata[LAST_CONFIG] = _serialize_deterministically(
+        common_pb2.Metadata(value=_serialize_deterministically(last))
+    )
     signed = common_pb2.OrdererBlockMetadata(last_config=last)
-    block.metadata.metadata[SIGNATURES] = _bytes(common_pb2.Metadata(value=_bytes(signed)))
+    block.metadata.metadata[SIGNATURES] = _serialize_deterministically(
+        common_pb2.Metadata(value=_serialize_deterministically(signed))
+    )
     return block
 
 
-def _application(organizations: Sequence[Organization], anchor_peers: AnchorPeers) -> configtx_pb2.ConfigGroup:
+def _application_config_group(
+    organizations: Sequence[Organization], anchor_peers: AnchorPeers
+) -> configtx_pb2.ConfigGroup:
+    """Build the `Application` group of a channel's configuration, with its policies and member organisations."""
     group = configtx_pb2.ConfigGroup(mod_policy=_ADMINS)
     _set_capability(group, "V2_5")
     endorsement = {"Endorsement": "MAJORITY Endorsement", "LifecycleEndorsement": "MAJORITY Endorsement"}
@@ -89,9 +102,9 @@ def _application(organizations: Sequence[Organization], anchor_peers: AnchorPeer
 
 
 def member_group(organization: Organization, anchor_peer: tuple[str, int]) -> configtx_pb2.ConfigGroup:
-    """Return what a channel's configuration says of a member that runs a peer."""
+    """Build a member organisation's group in a channel's configuration, with its MSP, policies and anchor peer."""
     name = organization.msp_id
-    group = _organization(
+    group = _organization_config_group(
         organization,
         {
             "Readers": f"OR('{name}.admin', '{name}.peer', '{name}.client')",
@@ -101,11 +114,16 @@ def member_group(organization: Organization, anchor_peer: tuple[str, int]) -> co
         },
     )
     host, port = anchor_peer
-    _set(group, "AnchorPeers", peer_pb2.AnchorPeers(anchor_peers=[peer_pb2.AnchorPeer(host=host, port=port)]))
+    _set_config_value(
+        group, "AnchorPeers", peer_pb2.AnchorPeers(anchor_peers=[peer_pb2.AnchorPeer(host=host, port=port)])
+    )
     return group
 
 
-def _orderer(orderer: Organization, address: tuple[str, int], batch: BatchSettings) -> configtx_pb2.ConfigGroup:
+def _orderer_config_group(
+    orderer: Organization, address: tuple[str, int], batch: BatchSettings
+) -> configtx_pb2.ConfigGroup:
+    """Build the `Orderer` group of a channel's configuration, with one Raft consenter and the batch settings."""
     group = configtx_pb2.ConfigGroup(mod_policy=_ADMINS)
     host, port = address
     consenter = etcdraft_pb2.Consenter(
@@ -122,26 +140,29 @@ def _orderer(orderer: Organization, address: tuple[str, int], batch: BatchSettin
         snapshot_interval_size=16 * 1024 * 1024,
     )
     raft = etcdraft_pb2.ConfigMetadata(consenters=[consenter], options=options)
-    _set(group, "ConsensusType", orderer_pb2.ConsensusType(type="etcdraft", metadata=_bytes(raft)))
+    _set_config_value(
+        group, "ConsensusType", orderer_pb2.ConsensusType(type="etcdraft", metadata=_serialize_deterministically(raft))
+    )
     size = orderer_pb2.BatchSize(
         max_message_count=batch.max_message_count,
         absolute_max_bytes=batch.absolute_max_bytes,
         preferred_max_bytes=batch.preferred_max_bytes,
     )
-    _set(group, "BatchSize", size)
-    _set(group, "BatchTimeout", orderer_pb2.BatchTimeout(timeout=f"{round(batch.timeout * 1000)}ms"))
-    _set(group, "ChannelRestrictions", orderer_pb2.ChannelRestrictions())
+    _set_config_value(group, "BatchSize", size)
+    _set_config_value(group, "BatchTimeout", orderer_pb2.BatchTimeout(timeout=f"{round(batch.timeout * 1000)}ms"))
+    _set_config_value(group, "ChannelRestrictions", orderer_pb2.ChannelRestrictions())
     _set_capability(group, "V2_0")
     _set_meta_policies(group, {**_META, "BlockValidation": "ANY Writers"})
     name = orderer.msp_id
     rules = {"Readers": f"OR('{name}.member')", "Writers": f"OR('{name}.member')", _ADMINS: f"OR('{name}.admin')"}
-    member = _organization(orderer, rules)
-    _set(member, "Endpoints", configuration_pb2.OrdererAddresses(addresses=[f"{host}:{port}"]))
+    member = _organization_config_group(orderer, rules)
+    _set_config_value(member, "Endpoints", configuration_pb2.OrdererAddresses(addresses=[f"{host}:{port}"]))
     group.groups[name].CopyFrom(member)
     return group
 
 
-def _organization(organization: Organization, rules: Mapping[str, str]) -> configtx_pb2.ConfigGroup:
+def _organization_config_group(organization: Organization, rules: Mapping[str, str]) -> configtx_pb2.ConfigGroup:
+    """Build an organisation's group in a channel's configuration, with its MSP and these signature policies."""
     group = configtx_pb2.ConfigGroup(mod_policy=_ADMINS)
     units = {
         f"{role}_ou_identifier": msp_config_pb2.FabricOUIdentifier(organizational_unit_identifier=role)
@@ -156,27 +177,34 @@ def _organization(organization: Organization, rules: Mapping[str, str]) -> confi
         ),
         fabric_node_ous=msp_config_pb2.FabricNodeOUs(enable=True, **units),
     )
-    _set(group, "MSP", msp_config_pb2.MSPConfig(type=0, config=_bytes(config)))
+    _set_config_value(group, "MSP", msp_config_pb2.MSPConfig(type=0, config=_serialize_deterministically(config)))
     for name, rule in rules.items():
-        policy = policies_pb2.Policy(type=policies_pb2.Policy.SIGNATURE, value=_bytes(policydsl.parse(rule)))
+        policy = policies_pb2.Policy(
+            type=policies_pb2.Policy.SIGNATURE, value=_serialize_deterministically(policydsl.parse(rule))
+        )
         group.policies[name].CopyFrom(configtx_pb2.ConfigPolicy(policy=policy, mod_policy=_ADMINS))
     return group
 
 
-def _set(group: configtx_pb2.ConfigGroup, key: str, value: Message) -> None:
-    group.values[key].CopyFrom(configtx_pb2.ConfigValue(value=_bytes(value), mod_policy=_ADMINS))
+def _set_config_value(group: configtx_pb2.ConfigGroup, key: str, value: Message) -> None:
+    """Store a protobuf message as a named value of a channel configuration group, which admins may modify."""
+    group.values[key].CopyFrom(configtx_pb2.ConfigValue(value=_serialize_deterministically(value), mod_policy=_ADMINS))
 
 
 def _set_capability(group: configtx_pb2.ConfigGroup, capability: str) -> None:
+    """Set the Fabric capability, such as `V2_5`, of a channel configuration group."""
     capabilities = {capability: configuration_pb2.Capability()}
-    _set(group, "Capabilities", configuration_pb2.Capabilities(capabilities=capabilities))
+    _set_config_value(group, "Capabilities", configuration_pb2.Capabilities(capabilities=capabilities))
 
 
 def _set_meta_policies(group: configtx_pb2.ConfigGroup, rules: Mapping[str, str]) -> None:
+    """Add implicit meta policies, such as `MAJORITY Admins`, to a channel configuration group by name."""
     for name, rule in rules.items():
-        policy = policies_pb2.Policy(type=policies_pb2.Policy.IMPLICIT_META, value=_bytes(implicit_meta(rule)))
+        policy = policies_pb2.Policy(
+            type=policies_pb2.Policy.IMPLICIT_META, value=_serialize_deterministically(implicit_meta(rule))
+        )
         group.policies[name].CopyFrom(configtx_pb2.ConfigPolicy(policy=policy, mod_policy=_ADMINS))
 
 
-def _bytes(message: Message) -> bytes:
+def _serialize_deterministically(message: Message) -> bytes:
     return message.SerializeToString(deterministic=True)

@@ -81,14 +81,14 @@ class Handler:
             Message.QUERY_STATE_NEXT: self._query_state_next,
             Message.QUERY_STATE_CLOSE: self._query_state_close,
             Message.GET_QUERY_RESULT: self._get_query_result,
-            Message.GET_STATE_METADATA: _refuse(NO_KEY_LEVEL_ENDORSEMENT),
-            Message.PUT_STATE_METADATA: _refuse(NO_KEY_LEVEL_ENDORSEMENT),
-            Message.GET_PRIVATE_DATA_HASH: _refuse(NO_PRIVATE_DATA),
-            Message.PURGE_PRIVATE_DATA: _refuse(NO_PRIVATE_DATA),
+            Message.GET_STATE_METADATA: _unsupported_request_handler(NO_KEY_LEVEL_ENDORSEMENT),
+            Message.PUT_STATE_METADATA: _unsupported_request_handler(NO_KEY_LEVEL_ENDORSEMENT),
+            Message.GET_PRIVATE_DATA_HASH: _unsupported_request_handler(NO_PRIVATE_DATA),
+            Message.PURGE_PRIVATE_DATA: _unsupported_request_handler(NO_PRIVATE_DATA),
         }
 
     async def execute(self, context: TransactionContext, message: Message, time_limit: float) -> Message:
-        """Send an invocation, and wait until it completes.
+        """Send a transaction to the chaincode, and wait for its COMPLETED or ERROR message.
 
         Args:
             context: The invocation; its simulator collects the reads and writes.
@@ -113,13 +113,13 @@ class Handler:
             context.end()
 
     def terminate(self) -> None:
-        """Fail everything that runs: the stream is gone."""
+        """Fail all running transactions, because the stream to the chaincode has ended."""
         for context in self._contexts.values():
             if not context.completed.done():
                 context.completed.set_exception(ChaincodeError("chaincode stream terminated"))
 
     def handle(self, message: Message) -> None:
-        """Answer one message of a chaincode that is ready.
+        """Handle one message from a registered chaincode: a state request, a call to another chaincode or a result.
 
         Raises:
             ChaincodeError: The message's type is not allowed, so the stream must be closed.
@@ -133,10 +133,10 @@ class Handler:
             return
         if message.type != Message.INVOKE_CHAINCODE and message.type not in self._requests:
             raise ChaincodeError(
-                f"[{message.txid[:8]}] peer cannot handle message ({_name(message.type)}) while in ready state"
+                f"[{message.txid[:8]}] peer cannot handle message ({_type_name(message.type)}) while in ready state"
             )
         if context is None or context.simulator is None:
-            self._refuse(message, "no ledger context")
+            self._send_error_to_chaincode(message, "no ledger context")
         elif context.invocation is not None:
             # Fabric drops it too: a second request of a transaction would get the first one's answer.
             _log.error("[%s] another request is pending for this transaction: dropped", message.txid[:8])
@@ -144,11 +144,12 @@ class Handler:
             context.invocation = asyncio.get_running_loop().create_task(self._invoke_chaincode(message, context))
         else:
             try:
-                self._respond(message, self._requests[message.type](message.payload, context))
+                self._send_response_to_chaincode(message, self._requests[message.type](message.payload, context))
             except (ChaincodeError, SimulationError, MalformedMessage) as error:
-                self._refuse(message, str(error))
+                self._send_error_to_chaincode(message, str(error))
 
     async def _invoke_chaincode(self, message: Message, context: TransactionContext) -> None:
+        """Handle a chaincode's request to call another chaincode, and reply with that one's result or an error."""
         try:
             spec = unmarshal(chaincode_pb2.ChaincodeSpec, message.payload)
             # The name may read "chaincode:version/channel"; the version means nothing (Fabric's ParseName).
@@ -156,46 +157,51 @@ class Handler:
             answer = await self._invoke(context, channel or context.channel_id, name.partition(":")[0], spec.input)
         except MalformedMessage as error:
             context.invocation = None
-            self._refuse(message, str(error))
+            self._send_error_to_chaincode(message, str(error))
         except Exception as error:  # noqa: BLE001 -- without an answer the caller would wait until its time is up
             if not isinstance(error, ChaincodeError | SimulationError):
                 _log.exception("[%s] calling a chaincode failed", message.txid[:8])
             context.invocation = None
-            self._refuse(message, f"execute failed: {error}")
+            self._send_error_to_chaincode(message, f"execute failed: {error}")
         else:
             context.invocation = None
-            self._respond(message, answer.SerializeToString())
+            self._send_response_to_chaincode(message, answer.SerializeToString())
 
-    def _respond(self, request: Message, payload: bytes) -> None:
+    def _send_response_to_chaincode(self, request: Message, payload: bytes) -> None:
         self._send(Message(type=Message.RESPONSE, payload=payload, txid=request.txid, channel_id=request.channel_id))
 
-    def _refuse(self, request: Message, reason: str) -> None:
-        text = f"{_name(request.type)} failed: transaction ID: {request.txid}: {reason}"
+    def _send_error_to_chaincode(self, request: Message, reason: str) -> None:
+        text = f"{_type_name(request.type)} failed: transaction ID: {request.txid}: {reason}"
         self._send(Message(type=Message.ERROR, payload=text.encode(), txid=request.txid, channel_id=request.channel_id))
 
     def _get_state(self, payload: bytes, context: TransactionContext) -> bytes:
+        """Handle a chaincode's GET_STATE request: return the key's value, or empty bytes if it has none."""
         request = _parse_public_request(chaincode_shim_pb2.GetState, payload)
-        return _simulator(context).get_state(context.namespace, request.key) or b""
+        return _require_simulator(context).get_state(context.namespace, request.key) or b""
 
     def _get_state_multiple(self, payload: bytes, context: TransactionContext) -> bytes:
+        """Handle a chaincode's GET_STATE_MULTIPLE request: return the values of several keys in one message."""
         request = _parse_public_request(chaincode_shim_pb2.GetStateMultiple, payload)
-        values = _simulator(context).get_states(context.namespace, list(request.keys))
+        values = _require_simulator(context).get_states(context.namespace, list(request.keys))
         result = chaincode_shim_pb2.GetStateMultipleResult(values=[value or b"" for value in values])
         serialized: bytes = result.SerializeToString()
         return serialized
 
     def _put_state(self, payload: bytes, context: TransactionContext) -> bytes:
+        """Handle a chaincode's PUT_STATE request by recording the write in the transaction's simulator."""
         request = _parse_public_request(chaincode_shim_pb2.PutState, payload)
-        _simulator(context).put_state(context.namespace, request.key, request.value)
+        _require_simulator(context).put_state(context.namespace, request.key, request.value)
         return b""
 
     def _del_state(self, payload: bytes, context: TransactionContext) -> bytes:
+        """Handle a chaincode's DEL_STATE request by recording the deletion in the transaction's simulator."""
         request = _parse_public_request(chaincode_shim_pb2.DelState, payload)
-        _simulator(context).del_state(context.namespace, request.key)
+        _require_simulator(context).del_state(context.namespace, request.key)
         return b""
 
     def _write_batch(self, payload: bytes, context: TransactionContext) -> bytes:
-        simulator = _simulator(context)
+        """Handle a chaincode's WRITE_BATCH_STATE request by recording its writes and deletions in the simulator."""
+        simulator = _require_simulator(context)
         record_type = chaincode_shim_pb2.WriteRecord
         for record in unmarshal(chaincode_shim_pb2.WriteBatchState, payload).rec:
             if record.collection or record.type == record_type.PURGE_PRIVATE_DATA:
@@ -211,32 +217,39 @@ class Handler:
         return b""
 
     def _get_state_by_range(self, payload: bytes, context: TransactionContext) -> bytes:
+        """Handle a chaincode's range query, paginated or not, and return the first batch of results."""
         request = _parse_public_request(chaincode_shim_pb2.GetStateByRange, payload)
         paging = unmarshal(chaincode_shim_pb2.QueryMetadata, request.metadata)
-        simulator = _simulator(context)
+        simulator = _require_simulator(context)
         if paging.pageSize or paging.bookmark:
             iterator = simulator.get_state_by_range_with_pagination(
                 context.namespace, request.startKey, request.endKey, paging.pageSize, paging.bookmark
             )
         else:
             iterator = simulator.get_state_by_range(context.namespace, request.startKey, request.endKey)
-        return self._open(iterator, context)
+        return self._register_query_iterator(iterator, context)
 
     def _get_history_for_key(self, payload: bytes, context: TransactionContext) -> bytes:
+        """Handle a chaincode's query for a key's history, and return the first batch of results."""
         request = unmarshal(chaincode_shim_pb2.GetHistoryForKey, payload)
-        return self._open(_simulator(context).get_history_for_key(context.namespace, request.key), context)
+        return self._register_query_iterator(
+            _require_simulator(context).get_history_for_key(context.namespace, request.key), context
+        )
 
     def _get_query_result(self, payload: bytes, context: TransactionContext) -> bytes:
+        """Reject a chaincode's CouchDB rich query, as a Fabric peer with LevelDB does."""
         _parse_public_request(chaincode_shim_pb2.GetQueryResult, payload)
         raise ChaincodeError("ExecuteQuery not supported for leveldb")
 
-    def _open(self, iterator: ResultsIterator, context: TransactionContext) -> bytes:
+    def _register_query_iterator(self, iterator: ResultsIterator, context: TransactionContext) -> bytes:
+        """Store a new query's iterator in the transaction's context, and return its first batch of results."""
         self._iterators += 1
         identifier = str(self._iterators)
         context.iterators[identifier] = iterator
         return self._next_batch(identifier, context)
 
     def _next_batch(self, identifier: str, context: TransactionContext) -> bytes:
+        """Return the next batch of an open query's results, serialised, and close the query after its last batch."""
         iterator = context.iterators.get(identifier)
         if iterator is None:
             raise ChaincodeError("query iterator not found")
@@ -247,9 +260,11 @@ class Handler:
         return serialized
 
     def _query_state_next(self, payload: bytes, context: TransactionContext) -> bytes:
+        """Handle a chaincode's QUERY_STATE_NEXT request: return the next batch of an open query's results."""
         return self._next_batch(unmarshal(chaincode_shim_pb2.QueryStateNext, payload).id, context)
 
     def _query_state_close(self, payload: bytes, context: TransactionContext) -> bytes:
+        """Handle a chaincode's QUERY_STATE_CLOSE request by closing the query's iterator."""
         identifier = unmarshal(chaincode_shim_pb2.QueryStateClose, payload).id
         iterator = context.iterators.pop(identifier, None)
         if iterator is not None:
@@ -258,25 +273,30 @@ class Handler:
         return serialized
 
 
-def _name(kind: int) -> str:
+def _type_name(kind: int) -> str:
+    """Return the name of a chaincode message type, such as GET_STATE, or its number if it is unknown."""
     name: str = Message.Type.Name(kind) if kind in Message.Type.values() else str(kind)
     return name
 
 
 def _parse_public_request(message_type: Any, payload: bytes) -> Any:
+    """Parse a chaincode's state request, rejecting it if it names a private data collection."""
     request = unmarshal(message_type, payload)
     if request.collection:
         raise ChaincodeError(NO_PRIVATE_DATA)
     return request
 
 
-def _refuse(reason: str) -> Callable[[bytes, TransactionContext], bytes]:
+def _unsupported_request_handler(reason: str) -> Callable[[bytes, TransactionContext], bytes]:
+    """Return a handler for an unsupported chaincode request, which raises `ChaincodeError` with this reason."""
+
     def answer(payload: bytes, context: TransactionContext) -> bytes:
         raise ChaincodeError(reason)
 
     return answer
 
 
-def _simulator(context: TransactionContext) -> TxSimulator:
+def _require_simulator(context: TransactionContext) -> TxSimulator:
+    """Return the simulator that records a running transaction's reads and writes, asserting that it has one."""
     assert context.simulator is not None  # `Handler.handle` lets no other context through
     return context.simulator

@@ -1,4 +1,4 @@
-"""An organisation's identities: two certificate authorities, a node, an administrator, a client, TLS."""
+"""Create, save and load a devnet organisation's CAs, signing identities and TLS certificate."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class Organization:
         client_attributes: Mapping[str, str] | None = None,
         hosts: Iterable[str] = (),
     ) -> Organization:
-        """Make all keys and certificates anew.
+        """Generate a new organisation's CAs, its node, administrator and client identities, and its TLS certificate.
 
         Args:
             name: Short name, such as ``org1``.
@@ -103,7 +103,7 @@ class Organization:
         folder.chmod(0o700)
         self.ca.save(folder / "ca")
         self.tls_ca.save(folder / "tlsca")
-        for part, identity in self._members().items():
+        for part, identity in self._identities_by_folder().items():
             self.write_msp(folder / part / "msp", identity)
         write_private(folder / "tls" / "server.key", self.tls.private_key_pem)
         (folder / "tls" / "server.crt").write_bytes(self.tls.certificate_pem)
@@ -113,7 +113,7 @@ class Organization:
 
     @classmethod
     def load(cls, folder: Path) -> Organization:
-        """Read what `save` wrote.
+        """Load an organisation's CAs, identities and TLS certificate from the folder that `save` wrote.
 
         Raises:
             FileNotFoundError: `folder` does not hold a completely saved organisation.
@@ -134,7 +134,7 @@ class Organization:
         )
 
     def msp(self, crls: Iterable[x509.CertificateRevocationList] = ()) -> MSP:
-        """Return the provider that vouches for this organisation's members."""
+        """Return the membership service provider (MSP) that validates certificates against this organisation's CA."""
         return MSP(self.msp_id, [self.ca.certificate], [self.tls_ca.certificate], crls=list(crls))
 
     def write_msp(self, path: Path, signer: SigningIdentity | None = None) -> Path:
@@ -146,7 +146,8 @@ class Organization:
             signer=signer,
         )
 
-    def _members(self) -> dict[str, SigningIdentity]:
+    def _identities_by_folder(self) -> dict[str, SigningIdentity]:
+        """Return the organisation's node, administrator and client identities, by the name of their folder."""
         return {part: getattr(self, part) for part in _MEMBERS}
 
 

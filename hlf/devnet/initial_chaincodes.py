@@ -42,14 +42,16 @@ class ConfiguredChaincode:
 
 
 def configured_chaincodes(config: DevnetConfig) -> dict[str, ConfiguredChaincode]:
-    """Return what the configuration defines, by name.
+    """Return the definition and servers of each chaincode in devnet's configuration, by name.
 
     Raises:
         InvalidConfig: An endorsement policy cannot be read.
     """
     msp_ids = [each.msp_id for each in config.organizations]
     return {
-        each.name: ConfiguredChaincode(_definition(each, each.endorsement or config.endorsement, msp_ids), each.servers)
+        each.name: ConfiguredChaincode(
+            _definition_from_config(each, each.endorsement or config.endorsement, msp_ids), each.servers
+        )
         for each in config.chaincodes
     }
 
@@ -73,7 +75,10 @@ def import_factories(configured: Mapping[str, ConfiguredChaincode]) -> dict[str,
     return makers
 
 
-def _definition(chaincode: ChaincodeConfig, endorsement: str, msp_ids: Sequence[str]) -> ChaincodeDefinition:
+def _definition_from_config(
+    chaincode: ChaincodeConfig, endorsement: str, msp_ids: Sequence[str]
+) -> ChaincodeDefinition:
+    """Build the lifecycle definition of a configured chaincode, with this endorsement policy."""
     return ChaincodeDefinition(
         name=chaincode.name,
         version=chaincode.version,
@@ -84,6 +89,7 @@ def _definition(chaincode: ChaincodeConfig, endorsement: str, msp_ids: Sequence[
 
 
 def _validation_parameter(endorsement: str, msp_ids: Sequence[str]) -> bytes:
+    """Encode an endorsement policy (`majority`, `all`, `any` or a signature policy) as an `ApplicationPolicy`."""
     if endorsement == "majority":
         return policy_reference(ENDORSEMENT_POLICY)
     peers = ", ".join(f"'{each}.peer'" for each in msp_ids)
@@ -102,7 +108,7 @@ async def commit_definitions(
     orderer: Signer,
     members: Sequence[Organization],
 ) -> None:
-    """Commit the definitions that are not there yet.
+    """Commit the definitions of the configured chaincodes that the channel does not have yet.
 
     They need no round of approvals: the process holds the keys of every organisation's administrator and peer, and
     signs with them what its configuration says.
@@ -111,13 +117,15 @@ async def commit_definitions(
         InvalidConfig: As `missing_definitions`.
     """
     for batch in missing_definitions(configured, channel.definitions):
-        await _commit(channel, batch, orderer, members)
+        await _commit_definition_block(channel, batch, orderer, members)
 
 
 def missing_definitions(
     configured: Mapping[str, ConfiguredChaincode], definitions: Definitions
 ) -> list[list[ChaincodeDefinition]]:
-    """Return the definitions that the channel lacks, grouped by block. All first definitions share one block.
+    """Return the configured chaincode definitions that the channel lacks, grouped by the block to commit them in.
+
+    All first definitions share one block, and each upgrade has its own.
 
     Raises:
         InvalidConfig: The chain has another definition of that name.
@@ -144,9 +152,10 @@ def missing_definitions(
     return [batch for batch in (missing, *([each] for each in later)) if batch]
 
 
-async def _commit(
+async def _commit_definition_block(
     channel: Channel, definitions: Sequence[ChaincodeDefinition], orderer: Signer, members: Sequence[Organization]
 ) -> None:
+    """Commit chaincode definitions in one block, with endorsements from all members' peers."""
     with channel.ledger.snapshot() as snapshot:
         envelopes = [
             definition_transaction(channel.id, each, members[0].admin, [member.node for member in members], snapshot)

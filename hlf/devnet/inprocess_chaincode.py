@@ -47,9 +47,10 @@ class InProcessChaincode:
     def __init__(self, chaincode: Chaincode, invoke: Invoke) -> None:
         self._chaincode = chaincode
         self._transactions: dict[tuple[str, str], Transaction] = {}
-        self.handler = Handler(self._receive, invoke)
+        self.handler = Handler(self._receive_peer_message, invoke)
 
-    def _receive(self, message: Message) -> None:
+    def _receive_peer_message(self, message: Message) -> None:
+        """Execute a transaction that the peer sends, synchronously, or pass the peer's reply to a running one."""
         key = (message.channel_id, message.txid)
         if message.type not in (Message.TRANSACTION, Message.INIT):
             self._transactions[key].deliver(message)

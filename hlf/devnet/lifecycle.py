@@ -89,6 +89,7 @@ class LifecycleSCC:
         }
 
     def invoke(self, params: TransactionParams, args: list[bytes]) -> proposal_response_pb2.Response:
+        """Check access control, then run the `_lifecycle` function that the first argument names."""
         if not args:
             return error("lifecycle scc must be invoked with arguments")
         if len(args) != 2:
@@ -110,14 +111,17 @@ class LifecycleSCC:
             return error(f"{failed}: {refused}")
 
     def _install(self, argument: Any, _: TransactionParams) -> Any:
+        """Handle `InstallChaincode`: store a chaincode package on this peer, and return its label and ID."""
         package = self._deployment.store.save(argument.chaincode_install_package)
         return lifecycle_pb2.InstallChaincodeResult(label=package.label, package_id=package.package_id)
 
     def _query_installed(self, argument: Any, _: TransactionParams) -> Any:
-        package = self._package(argument.package_id)
+        """Handle `QueryInstalledChaincode`: return the label and ID of one installed chaincode package."""
+        package = self._require_installed_package(argument.package_id)
         return lifecycle_pb2.QueryInstalledChaincodeResult(label=package.label, package_id=package.package_id)
 
     def _query_all_installed(self, _argument: Any, _: TransactionParams) -> Any:
+        """Handle `QueryInstalledChaincodes`: list this peer's installed packages and configured chaincodes."""
         result = lifecycle_pb2.QueryInstalledChaincodesResult()
         for package in self._deployment.store.packages():
             result.installed_chaincodes.add(label=package.label, package_id=package.package_id)
@@ -129,20 +133,22 @@ class LifecycleSCC:
         return result
 
     def _get_package(self, argument: Any, _: TransactionParams) -> Any:
-        package = self._package(argument.package_id)
+        """Handle `GetInstalledChaincodePackage`: return the bytes of an installed chaincode package."""
+        package = self._require_installed_package(argument.package_id)
         return lifecycle_pb2.GetInstalledChaincodePackageResult(
             chaincode_install_package=self._deployment.store.data(package.package_id)
         )
 
-    def _package(self, package_id: str) -> ChaincodePackage:
+    def _require_installed_package(self, package_id: str) -> ChaincodePackage:
         package = self._deployment.store.get(package_id)
         if package is None:
             raise _NotFound(f"chaincode install package '{package_id}' not found")
         return package
 
     def _approve(self, argument: Any, params: TransactionParams) -> Any:
-        definition = _definition(argument)
-        simulator = _simulator(params)
+        """Handle `ApproveChaincodeDefinitionForMyOrg`: record the approval in this organisation's private data."""
+        definition = _definition_from_arguments(argument)
+        simulator = _require_simulator(params)
         current = read_sequence(_public_reader(simulator), definition.name)
         if definition.sequence == current == 0:
             raise _Refused("requested sequence is 0, but first definable sequence number is 1")
@@ -180,7 +186,8 @@ class LifecycleSCC:
         return lifecycle_pb2.ApproveChaincodeDefinitionForMyOrgResult()
 
     def _query_approved(self, argument: Any, params: TransactionParams) -> Any:
-        simulator = _simulator(params)
+        """Handle `QueryApprovedChaincodeDefinition`: return the definition and package this organisation approved."""
+        simulator = _require_simulator(params)
         collection = implicit_collection(self._deployment.msp_id)
 
         def get_private(key: str) -> bytes | None:
@@ -207,23 +214,25 @@ class LifecycleSCC:
         return result
 
     def _check_commit_readiness(self, argument: Any, params: TransactionParams) -> Any:
-        definition = _definition(argument)
-        simulator = _simulator(params)
-        _check_next(definition, simulator)
+        """Handle `CheckCommitReadiness`: report which organisations have approved a chaincode definition."""
+        definition = _definition_from_arguments(argument)
+        simulator = _require_simulator(params)
+        _require_next_sequence(definition, simulator)
         result = lifecycle_pb2.CheckCommitReadinessResult()
         for msp_id in self._organisations:
-            mismatches = _mismatches(definition, msp_id, simulator)
+            mismatches = _approval_mismatches(definition, msp_id, simulator)
             result.approvals[msp_id] = not mismatches
             if mismatches:
                 result.mismatches[msp_id].items.extend(mismatches)
         return result
 
     def _commit(self, argument: Any, params: TransactionParams) -> Any:
-        definition = _definition(argument)
-        simulator = _simulator(params)
-        _check_next(definition, simulator)
+        """Handle `CommitChaincodeDefinition`: write the next definition, if this organisation has approved it."""
+        definition = _definition_from_arguments(argument)
+        simulator = _require_simulator(params)
+        _require_next_sequence(definition, simulator)
         # Every organisation's approval is read, so that an approval that changes meanwhile is a conflict.
-        approvals = {each: not _mismatches(definition, each, simulator) for each in self._organisations}
+        approvals = {each: not _approval_mismatches(definition, each, simulator) for each in self._organisations}
         if not approvals[self._deployment.msp_id]:
             raise _Refused(f"chaincode definition not agreed to by this org ({self._deployment.msp_id})")
         for key, value in definition.public_writes(_public_reader(simulator)):
@@ -231,18 +240,20 @@ class LifecycleSCC:
         return lifecycle_pb2.CommitChaincodeDefinitionResult()
 
     def _query_definition(self, argument: Any, params: TransactionParams) -> Any:
-        simulator = _simulator(params)
+        """Handle `QueryChaincodeDefinition`: return a committed definition, and which organisations approved it."""
+        simulator = _require_simulator(params)
         definition = read_definition(_public_reader(simulator), argument.name)
         if definition is None:
             raise _NotFound(f"namespace {argument.name} is not defined")
         result = lifecycle_pb2.QueryChaincodeDefinitionResult(**_definition_fields(definition))
         for msp_id in self._organisations:
             configured = self._deployment.is_configured(definition, msp_id)
-            result.approvals[msp_id] = configured or not _mismatches(definition, msp_id, simulator)
+            result.approvals[msp_id] = configured or not _approval_mismatches(definition, msp_id, simulator)
         return result
 
     def _query_definitions(self, _argument: Any, params: TransactionParams) -> Any:
-        simulator = _simulator(params)
+        """Handle `QueryChaincodeDefinitions`: return all of the channel's committed chaincode definitions."""
+        simulator = _require_simulator(params)
         result = lifecycle_pb2.QueryChaincodeDefinitionsResult()
         for name in self._deployment.definitions.names():
             definition = read_definition(_public_reader(simulator), name)
@@ -251,18 +262,20 @@ class LifecycleSCC:
         return result
 
 
-def _simulator(params: TransactionParams) -> TxSimulator:
+def _require_simulator(params: TransactionParams) -> TxSimulator:
+    """Return a lifecycle call's transaction simulator, or refuse the call if it names no channel and so has none."""
     if params.simulator is None:
         raise _Refused("no application config for channel ''")
     return params.simulator
 
 
 def _public_reader(simulator: TxSimulator) -> GetState:
+    """Return a function that reads public `_lifecycle` state through a transaction simulator."""
     return lambda key: simulator.get_state(NAMESPACE, key)
 
 
-def _definition(argument: Any) -> ChaincodeDefinition:
-    """Read and check a definition from any of the arguments that carry one.
+def _definition_from_arguments(argument: Any) -> ChaincodeDefinition:
+    """Build and validate a chaincode definition from the arguments of an approve, check or commit call.
 
     Raises:
         _Refused: The name or version is invalid, or the definition has collections, which devnet lacks.
@@ -283,7 +296,8 @@ def _definition(argument: Any) -> ChaincodeDefinition:
     )
 
 
-def _check_next(definition: ChaincodeDefinition, simulator: TxSimulator) -> None:
+def _require_next_sequence(definition: ChaincodeDefinition, simulator: TxSimulator) -> None:
+    """Refuse a chaincode definition unless its sequence number is one above the committed one."""
     current = read_sequence(_public_reader(simulator), definition.name)
     if definition.sequence != current + 1:
         raise _Refused(
@@ -291,8 +305,8 @@ def _check_next(definition: ChaincodeDefinition, simulator: TxSimulator) -> None
         )
 
 
-def _mismatches(definition: ChaincodeDefinition, msp_id: str, simulator: TxSimulator) -> list[str]:
-    """Return the parameters in which an organisation's approval differs; empty if it approved this definition."""
+def _approval_mismatches(definition: ChaincodeDefinition, msp_id: str, simulator: TxSimulator) -> list[str]:
+    """Return the fields in which an organisation's approval differs from a chaincode definition; [] if none do."""
     collection = implicit_collection(msp_id)
     approved = private_name(definition.name, definition.sequence)
     entries = dict(state_entries(NAMESPACES, approved, _PARAMETERS_TYPE, definition.parameters()))
@@ -307,6 +321,7 @@ def _mismatches(definition: ChaincodeDefinition, msp_id: str, simulator: TxSimul
 
 
 def _definition_fields(definition: ChaincodeDefinition) -> dict[str, Any]:
+    """Return a chaincode definition's fields as keyword arguments for a lifecycle query's result message."""
     return {
         "sequence": definition.sequence,
         "version": definition.version,

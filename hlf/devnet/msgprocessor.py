@@ -50,7 +50,7 @@ class MessageProcessor:
         self._absolute_max_bytes = absolute_max_bytes
 
     def check(self, envelope: common_pb2.Envelope) -> None:
-        """Check that a transaction may be ordered.
+        """Check a transaction's channel, type, size and signer before the orderer accepts it.
 
         Raises:
             Rejected: It may not be ordered.
@@ -62,7 +62,7 @@ class MessageProcessor:
             raise Rejected(common_pb2.BAD_REQUEST, f"could not determine channel ID: {error}") from error
         if not payload.HasField("header"):
             raise Rejected(common_pb2.BAD_REQUEST, "could not determine channel ID: envelope must have a Header")
-        self._check_type(channel_header)
+        self._check_channel_and_type(channel_header)
         size = message_size(envelope)
         if size > self._absolute_max_bytes:
             raise Rejected(
@@ -71,7 +71,8 @@ class MessageProcessor:
             )
         self._check_signature(envelope, payload)
 
-    def _check_type(self, channel_header: common_pb2.ChannelHeader) -> None:
+    def _check_channel_and_type(self, channel_header: common_pb2.ChannelHeader) -> None:
+        """Reject a broadcast message that is for another channel, or is a configuration or orderer transaction."""
         if channel_header.channel_id != self._config.channel_id:
             # As Fabric 2.5 answers; 3.x says BAD_REQUEST with the same words.
             raise Rejected(common_pb2.NOT_FOUND, "channel does not exist")
@@ -83,6 +84,7 @@ class MessageProcessor:
             raise Rejected(common_pb2.FORBIDDEN, NO_CONFIG_UPDATES)
 
     def _check_signature(self, envelope: common_pb2.Envelope, payload: common_pb2.Payload) -> None:
+        """Reject a broadcast message unless it is signed by an unexpired identity that may write to the channel."""
         try:
             creator = unmarshal(common_pb2.SignatureHeader, payload.header.signature_header).creator
         except MalformedMessage as error:
@@ -97,6 +99,7 @@ class MessageProcessor:
             )
 
     def _may_write(self, creator: bytes, envelope: common_pb2.Envelope) -> bool:
+        """Return whether an envelope is validly signed by a creator that satisfies the channel's Writers policy."""
         try:
             identity = self._signatures.deserialize(creator)
         except InvalidIdentity:

@@ -1,4 +1,4 @@
-"""The devnet: N organisations' peers and CAs and one orderer, in one process, behind Fabric's own protocols.
+"""`Devnet`, a Fabric-compatible development network that runs all peers, CAs and the orderer in one process.
 
 It has no fault tolerance and no decentralisation: the one process holds every key.
 """
@@ -121,7 +121,7 @@ class Devnet:
         await self.stop()
 
     async def start(self) -> None:
-        """Start everything; when it returns, clients are served.
+        """Start the orderer, peers and CAs, and return once they serve clients.
 
         Raises:
             PortTaken: A port is in use.
@@ -130,26 +130,27 @@ class Devnet:
         """
         _log.warning(DEVELOPMENT_WARNING)
         try:
-            await self._start()
+            await self._start_all_services()
         except BaseException:
             await self.stop()  # do not leave a partly started devnet running
             raise
 
     async def stop(self) -> None:
-        """Stop everything, in the reverse order; what was committed stays."""
+        """Stop the orderer, peers and CAs in the reverse order of their start, and close the ledger."""
         await self._stack.aclose()
 
-    async def _start(self) -> None:
+    async def _start_all_services(self) -> None:
+        """Bind the ports, open the ledger, start the orderer, peers and CAs, and write the clients' files."""
         config = self.config
         storage = Storage(config.state)
         self._stack.callback(storage.close)
         orderer = storage.organization(_ORDERER, config.orderer.msp_id, _ORDERER, {})
-        orderer_server, self.orderer_address = await self._bind(
+        orderer_server, self.orderer_address = await self._bind_grpc_server(
             storage, _ORDERER, config.orderer.host, config.orderer.port, orderer
         )
         nodes = [await self._bind_peer(storage, each) for each in config.organizations]
         ledger = self._open_ledger(storage, nodes, orderer)
-        self._admit(ledger, nodes, orderer)
+        self._admit_new_organisations(ledger, nodes, orderer)
         signatures, channel = await self._open_channel(ledger, orderer)
         await self._start_peers(storage, channel, nodes, orderer, signatures)
         self._serve_orderer(orderer_server, channel, orderer, signatures)
@@ -178,29 +179,36 @@ class Devnet:
         )
 
     async def _bind_peer(self, storage: Storage, config: OrganizationConfig) -> _Node:
+        """Load or create an organisation's keys, and bind its peer's gRPC port without serving yet."""
         organization = storage.organization(config.name, config.msp_id, "peer", self.config.client_attributes)
-        server, address = await self._bind(storage, config.name, config.host, config.peer_port, organization)
+        server, address = await self._bind_grpc_server(
+            storage, config.name, config.host, config.peer_port, organization
+        )
         return _Node(config, organization, server, address)
 
-    async def _bind(
+    async def _bind_grpc_server(
         self, storage: Storage, name: str, host: str, port: int, organization: Organization
     ) -> tuple[grpc.aio.Server, str]:
-        """Take a port; nothing is served yet, because the genesis block must know all ports before."""
+        """Create a TLS gRPC server, bind its port, and return it with its address.
+
+        It is not started yet, because the genesis block must first be built from all ports.
+        """
         wanted = port or storage.ports.get(name, 0)
         server = new_server([UnmarshallingInterceptor()], SERVER_OPTIONS, unknown=_UNIMPLEMENTED_MESSAGE)
         self._stack.push_async_callback(server.stop, None)
         if wanted:
-            _check_free(_interface(host), wanted, host, name)
+            _check_free(_bind_address(host), wanted, host, name)
         tls = organization.tls
         credentials = grpc.ssl_server_credentials([(tls.private_key_pem, tls.certificate_pem)])
         try:
-            bound = server.add_secure_port(f"{_interface(host)}:{wanted}", credentials)
+            bound = server.add_secure_port(f"{_bind_address(host)}:{wanted}", credentials)
         except RuntimeError as error:
-            raise _port_taken(wanted, host, name) from error
+            raise _port_taken_error(wanted, host, name) from error
         self._ports[name] = bound
         return server, f"{host}:{bound}"
 
     def _open_ledger(self, storage: Storage, nodes: list[_Node], orderer: Organization) -> KVLedger:
+        """Open the channel's ledger, and commit a genesis block if it is empty."""
         ledger = KVLedger.open(storage.ledger, self.config.channel)
         self._stack.callback(ledger.close)
         if ledger.height == 0:
@@ -218,15 +226,16 @@ class Devnet:
         return ledger
 
     def _anchor_peers(self, nodes: list[_Node]) -> AnchorPeers:
+        """Return the host and port of each organisation's peer, by MSP ID."""
         return {each.config.msp_id: (each.config.host, self._ports[each.config.name]) for each in nodes}
 
-    def _admit(self, ledger: KVLedger, nodes: list[_Node], orderer: Organization) -> None:
-        """Make the organisations members that the configuration lists and the channel does not have yet.
+    def _admit_new_organisations(self, ledger: KVLedger, nodes: list[_Node], orderer: Organization) -> None:
+        """Commit a configuration block that adds the configured organisations which the channel does not have yet.
 
         Raises:
             InvalidConfig: A member is not configured, or a chaincode's definition differs from its configuration.
         """
-        config = _configuration(ledger)
+        config = _latest_channel_config(ledger)
         known = [each.organization for each in nodes if each.config.msp_id in config.organizations]
         new = [each.organization for each in nodes if each.config.msp_id not in config.organizations]
         if len(known) < len(config.organizations):
@@ -243,7 +252,8 @@ class Devnet:
             _log.info("new on the channel: %s", ", ".join(each.msp_id for each in new))
 
     async def _open_channel(self, ledger: KVLedger, orderer: Organization) -> tuple[SignatureCache, Channel]:
-        config = _configuration(ledger)
+        """Start the channel's committer and orderer, and return the shared signature cache and the `Channel`."""
+        config = _latest_channel_config(ledger)
         signatures = SignatureCache(config.msps)
         committer = Committer(ledger, TxValidator(config, ledger, signatures))
         self._stack.push_async_callback(committer.close)
@@ -271,6 +281,7 @@ class Devnet:
         orderer: Organization,
         signatures: SignatureCache,
     ) -> None:
+        """Commit the configured chaincode definitions, then create each peer and register its gRPC services."""
         configured = configured_chaincodes(self.config)
         factories = import_factories(configured)
         msp_ids = [each.msp_id for each in self.config.organizations]
@@ -295,17 +306,19 @@ class Devnet:
     def _serve_orderer(
         self, server: grpc.aio.Server, channel: Channel, orderer: Organization, signatures: SignatureCache
     ) -> None:
+        """Register the orderer's `Broadcast` and `Deliver` RPCs with its gRPC server."""
         acl = ACL(channel.config, orderer.msp_id, signatures)
         deliver = orderer_deliver(channel, orderer.msp_id, lambda signed: acl.check_policy(_CHANNEL_READERS, signed))
         service = AtomicBroadcastService(channel.orderer, deliver)
         ab_pb2_grpc.add_AtomicBroadcastServicer_to_server(service, server)
 
     async def _start_control(self, port: int) -> None:
+        """Start the loopback server through which other processes inject faults."""
         control = ControlServer(self.faults, tuple(each.msp_id for each in self.config.organizations))
         try:
             await control.start(port)
         except OSError as error:
-            raise _port_taken(port, "localhost", "the control interface") from error
+            raise _port_taken_error(port, "localhost", "the control interface") from error
         self._stack.push_async_callback(control.stop)
         self.control_port = control.port
 
@@ -322,11 +335,11 @@ class Devnet:
         for node, authority in zip(nodes, authorities, strict=True):
             name = node.config.name
             wanted = node.config.ca_port or storage.ports.get(f"ca.{name}", 0)
-            server = CAServer(authority, _interface(node.config.host), wanted, *storage.tls_files(name))
+            server = CAServer(authority, _bind_address(node.config.host), wanted, *storage.tls_files(name))
             try:
                 await server.start()
             except OSError as error:
-                raise _port_taken(wanted, node.config.host, f"ca.{name}") from error
+                raise _port_taken_error(wanted, node.config.host, f"ca.{name}") from error
             servers.append(server)
             self._ports[f"ca.{name}"] = server.port
             addresses.append(f"{node.config.host}:{server.port}")
@@ -347,7 +360,7 @@ class Devnet:
         return authority
 
 
-def _configuration(ledger: KVLedger) -> ChannelConfig:
+def _latest_channel_config(ledger: KVLedger) -> ChannelConfig:
     block = ledger.last_config_block()
     assert block is not None  # the genesis block at least
     return ChannelConfig.from_block(block)
@@ -361,12 +374,13 @@ def _check_free(interface: str, port: int, host: str, name: str) -> None:
             probe.bind((interface, port))
             probe.listen(1)
         except OSError as error:
-            raise _port_taken(port, host, name) from error
+            raise _port_taken_error(port, host, name) from error
 
 
-def _port_taken(port: int, host: str, name: str) -> PortTaken:
+def _port_taken_error(port: int, host: str, name: str) -> PortTaken:
     return PortTaken(f"port {port} on {host}, which {name} should listen on, is taken")
 
 
-def _interface(host: str) -> str:
+def _bind_address(host: str) -> str:
+    """Return the address on which to listen for a host name: 127.0.0.1 for "localhost", otherwise the name."""
     return "127.0.0.1" if host == "localhost" else host

@@ -86,11 +86,11 @@ class Orderer:
         return ab_pb2.BroadcastResponse(status=common_pb2.SUCCESS)
 
     async def start(self) -> None:
-        """Begin to make blocks."""
-        self._task = asyncio.create_task(self._run(), name="orderer")
+        """Start the background task that turns queued transactions into blocks."""
+        self._task = asyncio.create_task(self._order_blocks_forever(), name="orderer")
 
     async def stop(self) -> None:
-        """End after the present block. Transactions that still wait are lost, as in a crash."""
+        """Stop creating blocks. A block that is being written is finished, but queued transactions are lost."""
         if self._task is not None:
             task, self._task = self._task, None
             task.cancel()
@@ -102,9 +102,11 @@ class Orderer:
         self._running.clear()
 
     def resume(self) -> None:
+        """Continue creating blocks after `pause`."""
         self._running.set()
 
     def _enqueue(self, envelope: common_pb2.Envelope) -> None:
+        """Queue a transaction for the next block, or reject it if the orderer is stopped, failing or overloaded."""
         if self._task is None or self._write_error is not None:
             raise Rejected(common_pb2.SERVICE_UNAVAILABLE, self._write_error or "the orderer is not running")
         data: bytes = envelope.SerializeToString()
@@ -116,11 +118,12 @@ class Orderer:
         self._full.extend(self._cutter.ordered(data, message_size(envelope)))
         self._arrived.set()
 
-    async def _run(self) -> None:
+    async def _order_blocks_forever(self) -> None:
+        """Take each batch of queued transactions in turn, and commit it as a block, until cancelled."""
         try:
             while True:
                 batch = await self._next_batch()
-                await self._write(self.reorder(batch) if self.reorder else batch)
+                await self._commit_batch_as_block(self.reorder(batch) if self.reorder else batch)
                 self._queued_bytes -= sum(len(each) for each in batch)
         except Exception as error:
             self._write_error = f"the orderer has stopped: {error}"
@@ -128,7 +131,7 @@ class Orderer:
             raise
 
     async def _next_batch(self) -> list[bytes]:
-        """Wait for a batch that is full or whose time has come."""
+        """Wait until a batch of transactions is full or its timeout has passed, and return it."""
         while True:
             await self._running.wait()
             if self._full:
@@ -142,7 +145,8 @@ class Orderer:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._arrived.wait(), remaining)
 
-    async def _write(self, batch: list[bytes]) -> None:
+    async def _commit_batch_as_block(self, batch: list[bytes]) -> None:
+        """Build and sign a block from a batch of transactions, and commit it, retrying after database errors."""
         block = new_block(self._ledger.height, self._ledger.tip_hash, batch)
         sign_block(block, self._signer, self._last_config)
         delay = _FIRST_RETRY_S
@@ -182,7 +186,7 @@ class AtomicBroadcastService(ab_pb2_grpc.AtomicBroadcastServicer):  # type: igno
         request_iterator: AsyncIterator[common_pb2.Envelope],
         context: grpc.aio.ServicerContext,
     ) -> AsyncIterator[ab_pb2.BroadcastResponse]:
-        """Answer every envelope in turn; end the stream after one that is refused, as Fabric does."""
+        """Handle the `Broadcast` RPC: queue each transaction for ordering, and end the stream after a rejection."""
         async for envelope in request_iterator:
             response = self._orderer.broadcast(envelope)
             yield response
@@ -192,6 +196,6 @@ class AtomicBroadcastService(ab_pb2_grpc.AtomicBroadcastServicer):  # type: igno
     async def Deliver(  # noqa: N802 -- the service's method
         self, request_iterator: AsyncIterator[common_pb2.Envelope], context: grpc.aio.ServicerContext
     ) -> AsyncIterator[ab_pb2.DeliverResponse]:
-        """Serve blocks for as long as the client asks for some."""
+        """Handle the orderer's `Deliver` RPC, which streams blocks in response to signed seek requests."""
         async for response in self._deliver(request_iterator, context):
             yield response

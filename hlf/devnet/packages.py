@@ -1,4 +1,4 @@
-"""Chaincode packages: what an organisation installs on its peer, and where the chaincode in it listens."""
+"""Parse and store the chaincode packages that an organisation installs, which hold a chaincode server's address."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class ChaincodePackage:
 
     @classmethod
     def parse(cls, data: bytes) -> ChaincodePackage:
-        """Read a package.
+        """Parse a chaincode package's tar.gz bytes into its label, package ID and server address.
 
         Raises:
             InvalidPackage: It is not a package, or not one of chaincode as a service.
@@ -112,7 +112,7 @@ class ChaincodeStore:
             self._packages[package.package_id] = (package, data)
 
     def save(self, data: bytes) -> ChaincodePackage:
-        """Install a package.
+        """Validate and store a chaincode package from its tar.gz bytes, and return the parsed package.
 
         Raises:
             InvalidPackage: It cannot be read, or is installed already.
@@ -133,19 +133,22 @@ class ChaincodeStore:
         return package
 
     def get(self, package_id: str) -> ChaincodePackage | None:
+        """Return the installed chaincode package with this ID, or None if there is none."""
         package = self._packages.get(package_id)
         return package[0] if package is not None else None
 
     def data(self, package_id: str) -> bytes | None:
-        """Return the package as it was installed."""
+        """Return the original tar.gz bytes of the installed chaincode package with this ID, or None."""
         package = self._packages.get(package_id)
         return package[1] if package is not None else None
 
     def packages(self) -> list[ChaincodePackage]:
+        """Return all installed chaincode packages, sorted by package ID."""
         return [package for _, (package, _) in sorted(self._packages.items())]
 
 
 def _untar(data: bytes) -> dict[str, bytes]:
+    """Unpack a tar.gz archive in memory, within a size limit, and return its files' contents by name."""
     files: dict[str, bytes] = {}
     try:
         with gzip.GzipFile(fileobj=io.BytesIO(data)) as stream:
@@ -165,6 +168,7 @@ def _untar(data: bytes) -> dict[str, bytes]:
 
 
 def _json_object(files: dict[str, bytes], name: str) -> dict[str, object]:
+    """Parse the named file of a chaincode package as a JSON object, or raise `InvalidPackage`."""
     if name not in files:
         raise InvalidPackage(f"did not find file '{name}' in package")
     try:

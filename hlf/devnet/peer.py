@@ -1,4 +1,4 @@
-"""One organisation's peer: what it endorses with, and the services on its endpoint."""
+"""Assemble one organisation's devnet peer: its endorser, system chaincodes and gRPC services."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class Peer:
         )
 
     def add_services(self, server: grpc.aio.Server, peers: Mapping[str, Peer], *, once: bool) -> None:
-        """Register the peer's services; whatever else a client asks for is UNIMPLEMENTED.
+        """Register the peer's Gateway, Endorser and Deliver services with its gRPC server.
 
         Args:
             server: The organisation's endpoint.

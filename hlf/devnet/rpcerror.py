@@ -1,4 +1,4 @@
-"""Failed calls as Fabric's gateway reports them: a code, a text, and what each peer said."""
+"""`RpcError`, a gRPC failure in the format of Fabric's gateway: a status code, a message and per-peer details."""
 
 from __future__ import annotations
 
@@ -27,19 +27,21 @@ class RpcError(Exception):
         self.details = tuple(details)
 
     async def abort(self, context: grpc.aio.ServicerContext) -> NoReturn:
-        """End the call, with the details where Fabric's clients look for them."""
+        """Abort the gRPC call with this error's code and message, and the per-peer details in its trailing metadata."""
         metadata: tuple[tuple[str, bytes], ...] = ()
         if self.details:
-            metadata = ((_DETAILS_KEY, _status(self.code.value[0], str(self), self.details)),)
+            metadata = ((_DETAILS_KEY, _serialize_rpc_status(self.code.value[0], str(self), self.details)),)
         await context.abort(self.code, str(self), metadata)
         raise AssertionError("grpc.aio's abort does not return")
 
 
 def error_detail(address: str, msp_id: str, message: str) -> gateway_pb2.ErrorDetail:
+    """Return the `ErrorDetail` message that attributes an error text to one peer or orderer."""
     return gateway_pb2.ErrorDetail(address=address, msp_id=msp_id, message=message)
 
 
-def _status(code: int, message: str, details: Sequence[gateway_pb2.ErrorDetail]) -> bytes:
+def _serialize_rpc_status(code: int, message: str, details: Sequence[gateway_pb2.ErrorDetail]) -> bytes:
+    """Serialise a `google.rpc.Status` message that carries the per-peer error details."""
     status = Status(code=code, message=message)
     for detail in details:
         status.details.add().Pack(detail)

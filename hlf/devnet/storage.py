@@ -31,7 +31,7 @@ class Storage:
 
     @property
     def ledger(self) -> Path | None:
-        """Folder of the ledger; None for memory."""
+        """The path of the ledger's folder, or None if the ledger is kept in memory."""
         return self.folder / "ledger" if self._persistent else None
 
     def organization(self, name: str, msp_id: str, role: str, client_attributes: Mapping[str, str]) -> Organization:
@@ -54,7 +54,7 @@ class Storage:
         return Registry(self._organization_folder(name) / "registry.sqlite3" if self._persistent else ":memory:")
 
     def packages(self, name: str) -> Path | None:
-        """Folder of an organisation's installed chaincodes; None for memory."""
+        """Return the folder of an organisation's installed chaincode packages, or None if they are kept in memory."""
         return self._organization_folder(name) / "chaincodes" if self._persistent else None
 
     def save_ports(self, ports: Mapping[str, int]) -> None:
@@ -63,8 +63,10 @@ class Storage:
         (self.folder / _PORTS).write_text(json.dumps(self.ports, indent=2) + "\n")
 
     def close(self) -> None:
+        """Delete devnet's state folder if it is a temporary one."""
         if self._temporary is not None:
             self._temporary.cleanup()
 
     def _organization_folder(self, name: str) -> Path:
+        """Return the path of the folder that holds an organisation's keys, CA database and chaincode packages."""
         return self.folder / "organizations" / name

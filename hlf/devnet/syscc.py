@@ -31,11 +31,12 @@ def success(payload: Any) -> Response:
 
 
 def error(message: str, status: int = 500) -> Response:
+    """Return a chaincode error response with this message and status, by default 500."""
     return Response(status=status, message=message)
 
 
 def signed_data(params: TransactionParams) -> SignedData:
-    """Return what the client signed: the proposal, for access control."""
+    """Return a transaction proposal's bytes, creator and signature, for an access control check."""
     signed = params.signed_proposal
     return SignedData(signed.proposal_bytes, unpack_proposal(signed.proposal_bytes).creator, signed.signature)
 
@@ -50,6 +51,7 @@ class QSCC:
         self._acl = acl
 
     def invoke(self, params: TransactionParams, args: list[bytes]) -> Response:
+        """Check a ledger query's arguments and access rights, and return the chain info, block or transaction."""
         if len(args) < 2:
             return error(f"Incorrect number of arguments, {len(args)}")
         function, channel_id = (arg.decode(errors="replace") for arg in args[:2])
@@ -67,9 +69,10 @@ class QSCC:
             self._acl.check(f"qscc/{function}", signed_data(params))
         except AccessDenied as denied:
             return error(f"access denied for [{function}][{channel_id}]: [{denied}]")
-        return self._answer(function, args[2] if len(args) > 2 else b"")
+        return self._run_ledger_query(function, args[2] if len(args) > 2 else b"")
 
-    def _answer(self, function: str, argument: bytes) -> Response:
+    def _run_ledger_query(self, function: str, argument: bytes) -> Response:
+        """Look up the chain info, transaction or block that a `qscc` function asks for, and return the response."""
         text = argument.decode(errors="replace")
         if function == "GetChainInfo":
             return success(self._ledger.chain_info())
@@ -93,6 +96,7 @@ class QSCC:
         return self._block_by_number(text)
 
     def _block_by_number(self, text: str) -> Response:
+        """Return a response with the block whose number is given as decimal text, or an error response."""
         if _NUMBER.fullmatch(text) is None:
             return error(f'Failed to parse block number with error strconv.ParseUint: parsing "{text}": invalid syntax')
         digits = text.lstrip("0")[:21] or "0"  # more digits than any block number has
@@ -120,6 +124,7 @@ class CSCC:
         self._acl = acl
 
     def invoke(self, params: TransactionParams, args: list[bytes]) -> Response:
+        """Answer a query for the peer's channels or a channel's configuration. Requests to join a channel fail."""
         if not args:
             return error("Incorrect number of arguments, 0")
         function = args[0].decode(errors="replace")

@@ -28,6 +28,7 @@ class UnmarshallingInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[misc
         continuation: Callable[[grpc.HandlerCallDetails], Awaitable[Handler | None]],
         handler_call_details: grpc.HandlerCallDetails,
     ) -> Handler | None:
+        """Return a gRPC method's handler, wrapped and cached so that a malformed request gets Fabric's error."""
         method = handler_call_details.method
         if method not in self._handlers:
             handler = await continuation(handler_call_details)
@@ -38,6 +39,7 @@ class UnmarshallingInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[misc
 
 
 def _with_parsing(handler: Handler) -> Handler:
+    """Wrap a gRPC method handler so that it parses its own requests, and aborts with INTERNAL on malformed ones."""
     parse: Parse = handler.request_deserializer
     if handler.stream_stream is not None:
         method = _stream_stream(handler.stream_stream, parse)
@@ -51,6 +53,8 @@ def _with_parsing(handler: Handler) -> Handler:
 
 
 def _unary_unary(method: Any, parse: Parse) -> Any:
+    """Wrap a unary gRPC method so that it parses the raw request first, aborting the call if that is malformed."""
+
     async def call(data: bytes, context: grpc.aio.ServicerContext) -> Any:
         try:
             return await method(await _parse_or_abort(parse, data, context, _UNARY), context)
@@ -63,6 +67,8 @@ def _unary_unary(method: Any, parse: Parse) -> Any:
 
 
 def _unary_stream(method: Any, parse: Parse) -> Any:
+    """Wrap a server-streaming gRPC method so that it parses the raw request first, aborting if that is malformed."""
+
     async def call(data: bytes, context: grpc.aio.ServicerContext) -> AsyncIterator[Any]:
         try:
             async for response in method(await _parse_or_abort(parse, data, context, _STREAM), context):
@@ -76,6 +82,8 @@ def _unary_stream(method: Any, parse: Parse) -> Any:
 
 
 def _stream_stream(method: Any, parse: Parse) -> Any:
+    """Wrap a bidirectional gRPC method so that it parses each raw request, aborting if one is malformed."""
+
     async def call(requests: AsyncIterator[bytes], context: grpc.aio.ServicerContext) -> AsyncIterator[Any]:
         async def messages() -> AsyncIterator[Any]:
             async for data in requests:
@@ -105,6 +113,7 @@ def _release(aborted: grpc.aio.AbortError) -> None:
 
 
 async def _parse_or_abort(parse: Parse, data: bytes, context: grpc.aio.ServicerContext, text: str) -> Any:
+    """Parse a gRPC request's bytes, or abort the call with status INTERNAL if they are malformed."""
     try:
         return parse(data)
     except DecodeError as error:

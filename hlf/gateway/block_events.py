@@ -86,7 +86,7 @@ def block_events_envelope(channel_name: str, signer: Signer, start: ab_pb2.SeekP
 
 
 def blocks(response: Any) -> Iterator[Any]:
-    """Yield the block that a deliver response holds.
+    """Yield the full or filtered block in one response of a peer's Deliver service, or raise for a status.
 
     Raises:
         BlockMissing: The peer has no such block.

@@ -25,6 +25,7 @@ class Transaction(Signable):
 
     @property
     def transaction_id(self) -> str:
+        """The transaction's ID, which is the same as that of its proposal."""
         return str(self._prepared.transaction_id)
 
     def get_bytes(self) -> bytes:

@@ -264,7 +264,7 @@ class PrivateRWSet:
 
 
 def parse_private(data: bytes) -> Mapping[tuple[str, str], PrivateRWSet]:
-    """Decode a ``TxPvtReadWriteSet`` by namespace and collection."""
+    """Decode a transaction's private data writes (``TxPvtReadWriteSet``), keyed by (namespace, collection)."""
     message = rwset_pb2.TxPvtReadWriteSet.FromString(data)
     return {
         (part.namespace, each.collection_name): PrivateRWSet(

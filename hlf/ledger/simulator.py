@@ -50,7 +50,7 @@ class TxSimulator:
 
     @property
     def height(self) -> int:
-        """How many blocks the snapshot holds."""
+        """The number of blocks in the ledger snapshot on which the transaction is simulated."""
         return self._snapshot.height
 
     def get_state(self, namespace: str, key: str) -> bytes | None:

@@ -69,7 +69,7 @@ def sign_envelope(envelope: common_pb2.Envelope, signer: Signer) -> common_pb2.E
 def create_signed_envelope(
     header_type: int, channel_id: str, signer: Signer, data: Message | bytes, *, tls_cert_hash: bytes = b""
 ) -> common_pb2.Envelope:
-    """Return a signed envelope of any type around ``data``."""
+    """Wrap data in a Fabric `Envelope` with headers of the given type, and sign it."""
     payload = common_pb2.Payload(
         header=common_pb2.Header(
             channel_header=channel_header(header_type, channel_id, tls_cert_hash=tls_cert_hash).SerializeToString(),

@@ -22,8 +22,8 @@ class ObservedCommitter(Committer):
     def observer(self, committed):
         """Do nothing, unless a test replaces this method."""
 
-    def _announce(self, committed):
-        super()._announce(committed)
+    def _notify_waiters(self, committed):
+        super()._notify_waiters(committed)
         self.observer(committed)
 
 

@@ -116,7 +116,7 @@ class Mirror:
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[Snapshot]:
-        """Yield a consistent snapshot of the mirror.
+        """Yield a consistent read-only snapshot of the local SQLite copy of the ledger.
 
         Raises:
             sqlite3.OperationalError: There is no copy at present.

@@ -1,1 +1,1 @@
-"""An organisation's certificate authority: the key that issues, and Fabric CA's REST API in front of it."""
+"""Devnet's certificate authority (CA), which issues an organisation's certificates through Fabric CA's REST API."""

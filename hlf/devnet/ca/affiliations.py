@@ -25,22 +25,22 @@ _AFFILIATION_CHANGED = 3
 
 
 def list_affiliations(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Answer with the tree below the caller's affiliation."""
+    """Handle `GET /affiliations`: return the tree of the caller's CA affiliation and its descendants."""
     caller = _authenticate_manager(ca, request)
-    return _tree(ca, ca.registry.affiliations(caller.affiliation), caller.affiliation)
+    return _affiliation_tree_response(ca, ca.registry.affiliations(caller.affiliation), caller.affiliation)
 
 
 def get_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Answer with the tree below one affiliation."""
-    _require_existing(ca, request, _authenticate_manager(ca, request))
-    return _tree(ca, ca.registry.affiliations(request.name), request.name)
+    """Handle `GET /affiliations/{name}`: return the tree of that CA affiliation and its descendants."""
+    _require_existing_affiliation(ca, request, _authenticate_manager(ca, request))
+    return _affiliation_tree_response(ca, ca.registry.affiliations(request.name), request.name)
 
 
 def add_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
     """Add an affiliation. With ``force``, also add its missing ancestors."""
     caller = _authenticate_manager(ca, request)
     request.require_body()
-    name = _require_valid_name(request.text("name"), ADD_AFFILIATION)
+    name = _require_valid_affiliation_name(request.text("name"), ADD_AFFILIATION)
     if ca.registry.has_affiliation(name):
         raise RequestRefused(409, ADD_AFFILIATION, "Affiliation already exists")
     permissions.require_affiliation(caller, name)
@@ -57,10 +57,10 @@ def modify_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
     """Rename an affiliation and its descendants. If any of them has identities, ``force`` is required."""
     caller = _authenticate_manager(ca, request)
     request.require_body()
-    new = _require_valid_name(request.text("name"), MODIFY_AFFILIATION)
+    new = _require_valid_affiliation_name(request.text("name"), MODIFY_AFFILIATION)
     permissions.require_affiliation(caller, new)
     with ca.registry.transaction():
-        old = _require_existing(ca, request, caller)
+        old = _require_existing_affiliation(ca, request, caller)
         if ca.registry.has_affiliation(new):
             raise RequestRefused(400, MODIFY_AFFILIATION, f"Affiliation '{new}' already exists")
         names, identities = ca.registry.affiliations(old), ca.registry.identities_below(old)
@@ -79,7 +79,7 @@ def modify_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
         moved = [_with_affiliation(identity, new + identity.affiliation[len(old) :]) for identity in identities]
         for identity in moved:
             ca.registry.put_identity(identity)
-    return _tree(ca, sorted(renamed.values()), new, moved)
+    return _affiliation_tree_response(ca, sorted(renamed.values()), new, moved)
 
 
 def remove_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
@@ -89,7 +89,7 @@ def remove_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
         raise not_authorized("the caller belongs to the affiliation")
     revoked = []
     with ca.registry.transaction():
-        name = _require_existing(ca, request, caller)
+        name = _require_existing_affiliation(ca, request, caller)
         names, identities = ca.registry.affiliations(name), ca.registry.identities_below(name)
         if identities:
             _require_registrar(caller)
@@ -101,17 +101,19 @@ def remove_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
         ca.registry.remove_affiliations(names)
     if revoked:
         ca.announce_revocations()
-    return _tree(ca, names, name, identities)
+    return _affiliation_tree_response(ca, names, name, identities)
 
 
 def _authenticate_manager(ca: FabricCA, request: Request) -> RegisteredIdentity:
+    """Authenticate a CA request, and return its caller if that identity may manage affiliations."""
     caller = ca.authenticate_token(request).identity
     ca.check_name(request)
     permissions.require(caller, attributes.AFFILIATION_MANAGER)
     return caller
 
 
-def _require_existing(ca: FabricCA, request: Request, caller: RegisteredIdentity) -> str:
+def _require_existing_affiliation(ca: FabricCA, request: Request, caller: RegisteredIdentity) -> str:
+    """Return the affiliation in the request's path, after checking that it exists and the caller may manage it."""
     permissions.require_affiliation(caller, request.name)
     if not ca.registry.has_affiliation(request.name):
         raise RequestRefused(404, NOT_FOUND, f"Failed to get affiliation: no affiliation '{request.name}'")
@@ -119,35 +121,39 @@ def _require_existing(ca: FabricCA, request: Request, caller: RegisteredIdentity
 
 
 def _require_registrar(caller: RegisteredIdentity) -> None:
+    """Reject a caller that is not a CA registrar, as needed to change an affiliation that has identities."""
     if not permissions.is_registrar(caller):
         raise not_authorized("the affiliation has identities, but the caller is not a registrar")
 
 
-def _require_valid_name(name: str, code: int) -> str:
+def _require_valid_affiliation_name(name: str, code: int) -> str:
     if not name or any(not part or part != part.strip() for part in name.split(".")):
         raise RequestRefused(400, code, f"'{name}' is not an affiliation")
     return name
 
 
 def _with_affiliation(identity: RegisteredIdentity, affiliation: str) -> RegisteredIdentity:
+    """Return a copy of a registered identity with a new affiliation, also in its `hf.Affiliation` attribute."""
     fixed = attributes.Attribute(attributes.AFFILIATION, affiliation, ecert=True)
     return replace(identity, affiliation=affiliation, attributes=attributes.merge(identity.attributes, [fixed]))
 
 
-def _tree(
+def _affiliation_tree_response(
     ca: FabricCA, names: Sequence[str], root: str, identities: Sequence[RegisteredIdentity] = ()
 ) -> dict[str, Any]:
+    """Return the CA's JSON response with the tree of affiliations under `root`, or raise 404 if there are none."""
     if not names:
         raise RequestRefused(404, GETTING_AFFILIATION, "No affiliations are configured on the CA")
-    return {**_node(root, names, identities), "caname": ca.name}
+    return {**_affiliation_node_json(root, names, identities), "caname": ca.name}
 
 
-def _node(name: str, names: Sequence[str], identities: Sequence[RegisteredIdentity]) -> dict[str, Any]:
+def _affiliation_node_json(name: str, names: Sequence[str], identities: Sequence[RegisteredIdentity]) -> dict[str, Any]:
+    """Return an affiliation as nested JSON, with its child affiliations and its identities."""
     prefix = f"{name}." if name else ""
     children = [each for each in names if each.startswith(prefix) and each and "." not in each[len(prefix) :]]
     node: dict[str, Any] = {"name": name}
     if children:
-        node["affiliations"] = [_node(child, names, identities) for child in children]
+        node["affiliations"] = [_affiliation_node_json(child, names, identities) for child in children]
     members = [describe(identity) for identity in identities if identity.affiliation == name]
     if members:
         node["identities"] = members

@@ -56,7 +56,7 @@ _ROUTES: Mapping[str, Mapping[str, tuple[Handler, int]]] = {
 
 
 def create_app(ca: FabricCA) -> Starlette:
-    """Return the application that serves ``ca``, each path with and without ``/api/v1``."""
+    """Return the Starlette app that serves a CA's REST API, with each path both with and without ``/api/v1``."""
     return Starlette(
         routes=[
             Route(f"{prefix}/{path}", _Endpoint(ca, methods))
@@ -68,8 +68,9 @@ def create_app(ca: FabricCA) -> Starlette:
 
 
 async def _not_found(http: HTTPRequest, _: Exception) -> Response:
+    """Answer a request for an unknown path with status 404 in Fabric CA's JSON format."""
     message = f"devnet's CA has no {http.url.path}: for Idemix and intermediate CAs, run Fabric's own fabric-ca-server"
-    return _envelope("", 404, RequestRefused(404, UNKNOWN, message))
+    return _json_envelope_response("", 404, RequestRefused(404, UNKNOWN, message))
 
 
 class _Endpoint:
@@ -82,17 +83,18 @@ class _Endpoint:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         http = HTTPRequest(scope, receive)
         try:
-            response = await self._answer(http)
+            response = await self._dispatch_request(http)
         except ClientDisconnect:
             return
         except RequestRefused as refusal:
-            response = _envelope("", refusal.status, refusal)
+            response = _json_envelope_response("", refusal.status, refusal)
         except Exception:  # noqa: BLE001 -- a client gets an envelope whatever happens, the log the cause
             _log.exception("%s %s failed", http.method, http.url.path)
-            response = _envelope("", 500, RequestRefused(500, UNKNOWN, "internal error"))
+            response = _json_envelope_response("", 500, RequestRefused(500, UNKNOWN, "internal error"))
         await response(scope, receive, send)
 
-    async def _answer(self, http: HTTPRequest) -> Response:
+    async def _dispatch_request(self, http: HTTPRequest) -> Response:
+        """Run the CA's handler for the request's HTTP method in a worker thread, and return its JSON response."""
         if http.method not in self._methods:
             raise RequestRefused(405, METHOD_NOT_ALLOWED, f"Method {http.method} is not allowed")
         handler, status = self._methods[http.method]
@@ -107,10 +109,11 @@ class _Endpoint:
             name=http.path_params.get("name", ""),
         )
         # Signing, hashing secrets and SQLite block: keep them off the event loop, which others share.
-        return _envelope(await run_in_threadpool(handler, self._ca, request), status)
+        return _json_envelope_response(await run_in_threadpool(handler, self._ca, request), status)
 
 
 async def _read_body(http: HTTPRequest) -> bytes:
+    """Read an HTTP request's body, rejecting one larger than 1 MiB with status 413."""
     body = bytearray()
     async for chunk in http.stream():
         body += chunk
@@ -119,7 +122,10 @@ async def _read_body(http: HTTPRequest) -> bytes:
     return bytes(body)
 
 
-def _envelope(result: dict[str, Any] | str, status: int, refusal: RequestRefused | None = None) -> Response:
+def _json_envelope_response(
+    result: dict[str, Any] | str, status: int, refusal: RequestRefused | None = None
+) -> Response:
+    """Return an HTTP response in Fabric CA's JSON format, with `result`, `errors`, `messages` and `success`."""
     errors = [{"code": refusal.code, "message": refusal.message}] if refusal else []
     content = {"result": result, "errors": errors, "messages": [], "success": refusal is None}
     return Response(json.dumps(content), status, media_type="application/json")

@@ -48,16 +48,17 @@ def standard_attributes(identity: str, kind: str, affiliation: str) -> tuple[Att
 
 
 def is_true(attributes: Mapping[str, str], name: str) -> bool:
+    """Return whether the named Fabric CA attribute has a value that Go parses as true, such as "true" or "1"."""
     return attributes.get(name) in _TRUE
 
 
 def split(values: str) -> list[str]:
-    """Split a list attribute at its commas."""
+    """Split a comma-separated attribute value into its non-empty items, without surrounding white space."""
     return [value.strip() for value in values.split(",") if value.strip()]
 
 
 def merge(old: Iterable[Attribute], new: Iterable[Attribute]) -> tuple[Attribute, ...]:
-    """Replace and add attributes; an empty value removes one."""
+    """Return an identity's CA attributes with `new` added or replacing old ones. An empty value removes one."""
     merged = {attribute.name: attribute for attribute in old}
     for attribute in new:
         if attribute.value:
@@ -70,7 +71,7 @@ def merge(old: Iterable[Attribute], new: Iterable[Attribute]) -> tuple[Attribute
 def for_certificate(
     attributes: Sequence[Attribute], requests: Sequence[tuple[str, bool]] | None
 ) -> dict[str, str] | None:
-    """Choose what goes into a certificate's attribute extension.
+    """Select the attributes of an identity that go into its certificate: those requested, or else the defaults.
 
     Args:
         attributes: All attributes of the identity.
@@ -107,23 +108,24 @@ def check_registration(
     """
     allowed = split(registrar.get(REGISTRAR_ATTRIBUTES, ""))
     for attribute in requested:
-        _check_listed(attribute.name, allowed)
+        _check_attribute_allowed(attribute.name, allowed)
         if attribute.name in _FIXED:
             raise AttributeRefused(f"Cannot register fixed value attribute '{attribute.name}'")
         if attribute.name in _BOOLEANS | _LISTS:
             if attribute.name not in registrar:
                 raise AttributeRefused(f"the registrar does not own '{attribute.name}'")
-            _check_reserved(attribute, requested, registrar, existing or {})
+            _check_reserved_attribute(attribute, requested, registrar, existing or {})
         elif attribute.name.startswith("hf."):
             raise AttributeRefused(f"'{attribute.name}' uses the reserved prefix 'hf.'")
 
 
-def _check_reserved(
+def _check_reserved_attribute(
     attribute: Attribute,
     requested: Sequence[Attribute],
     registrar: Mapping[str, str],
     existing: Mapping[str, str],
 ) -> None:
+    """Check that a registrar grants no more than its own rights when it assigns a reserved `hf.` attribute."""
     name, value = attribute.name, attribute.value
     if name in _BOOLEANS:
         if not is_true(registrar, name):
@@ -133,7 +135,7 @@ def _check_reserved(
     elif name == REGISTRAR_ATTRIBUTES:
         given = {each.name for each in requested} | set(existing)
         for item in split(value):
-            _check_listed(item, split(registrar[name]))
+            _check_attribute_allowed(item, split(registrar[name]))
             # A wildcard stands for no attribute that anyone could own.
             if item.startswith("hf.") and item not in given:
                 raise AttributeRefused(f"'{name}' lists '{item}', which the identity does not have")
@@ -144,7 +146,8 @@ def _check_reserved(
             _check_subset(value, roles, "the identity's roles")
 
 
-def _check_listed(name: str, allowed: Sequence[str]) -> None:
+def _check_attribute_allowed(name: str, allowed: Sequence[str]) -> None:
+    """Raise `AttributeRefused` unless an attribute's name is in the registrar's list, where `*` ends a prefix."""
     for pattern in allowed:
         if name == pattern or (pattern.endswith("*") and name.startswith(pattern.rstrip("*"))):
             return
@@ -152,6 +155,7 @@ def _check_listed(name: str, allowed: Sequence[str]) -> None:
 
 
 def _check_subset(values: str, allowed: str, description: str) -> None:
+    """Raise `AttributeRefused` unless one comma-separated list is a subset of another, where `*` allows all."""
     known = {value.lower() for value in split(allowed)}
     if "*" not in known and not {value.lower() for value in split(values)} <= known:
         raise AttributeRefused(f"'{values}' is not a subset of {description}")

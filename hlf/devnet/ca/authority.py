@@ -1,4 +1,4 @@
-"""A root certificate authority as Fabric's tools make them: ECDSA P-256, SKI over the public point."""
+"""A root certificate authority with an ECDSA P-256 key, which issues X.509 certificates and revocation lists."""
 
 from __future__ import annotations
 
@@ -39,16 +39,16 @@ class CertificateAuthority:
         now = datetime.datetime.now(datetime.UTC)
         name = subject_name(common_name, (), organization)
         builder = (
-            _builder(key.public_key(), name, name, now - 2 * BACKDATE, now + AUTHORITY_LIFETIME)
+            _certificate_builder(key.public_key(), name, name, now - 2 * BACKDATE, now + AUTHORITY_LIFETIME)
             .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
             .add_extension(key_usage(digital_signature=True, key_cert_sign=True, crl_sign=True), critical=True)
             .add_extension(_key_identifier(key.public_key()), critical=False)
         )
-        return cls(_sign(builder, key), key)
+        return cls(_sign_certificate_with_low_s(builder, key), key)
 
     @classmethod
     def load(cls, folder: Path) -> CertificateAuthority:
-        """Read what `save` wrote."""
+        """Load the CA's certificate and private key from `cert.pem` and `key.pem` in a folder."""
         certificate = x509.load_pem_x509_certificate((folder / "cert.pem").read_bytes())
         key = serialization.load_pem_private_key((folder / "key.pem").read_bytes(), None)
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
@@ -62,6 +62,7 @@ class CertificateAuthority:
 
     @property
     def certificate_pem(self) -> bytes:
+        """The CA's root certificate in PEM."""
         return certificate_pem(self.certificate)
 
     def issue(
@@ -91,7 +92,7 @@ class CertificateAuthority:
         end = min(not_after or now + LIFETIME, self.certificate.not_valid_after_utc)
         authority_key = x509.AuthorityKeyIdentifier(_key_identifier(self.private_key.public_key()).digest, None, None)
         builder = (
-            _builder(public_key, subject, self.certificate.subject, start, end)
+            _certificate_builder(public_key, subject, self.certificate.subject, start, end)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(key_usage(digital_signature=True, key_encipherment=tls, key_agreement=tls), critical=True)
             .add_extension(_key_identifier(public_key), critical=False)
@@ -106,14 +107,14 @@ class CertificateAuthority:
         if attributes is not None:
             value = json.dumps({"attrs": dict(attributes)}, separators=(",", ":"), sort_keys=True).encode()
             builder = builder.add_extension(x509.UnrecognizedExtension(ATTRIBUTES_OID, value), critical=False)
-        return _sign(builder, self.private_key)
+        return _sign_certificate_with_low_s(builder, self.private_key)
 
     def sign_crl(
         self,
         revoked: Iterable[tuple[int, datetime.datetime]],
         lifetime: datetime.timedelta = datetime.timedelta(days=1),
     ) -> x509.CertificateRevocationList:
-        """Sign a list of revoked (serial number, time of revocation)."""
+        """Build and sign a certificate revocation list from (serial number, time of revocation) pairs."""
         now = datetime.datetime.now(datetime.UTC)
         authority_key = x509.AuthorityKeyIdentifier(_key_identifier(self.private_key.public_key()).digest, None, None)
         builder = (
@@ -136,13 +137,14 @@ def subject_name(common_name: str, units: Sequence[str], organization: str | Non
     return x509.Name([*attributes, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
-def _builder(
+def _certificate_builder(
     public_key: ec.EllipticCurvePublicKey,
     subject: x509.Name,
     issuer: x509.Name,
     start: datetime.datetime,
     end: datetime.datetime,
 ) -> x509.CertificateBuilder:
+    """Return an X.509 certificate builder with this key, subject, issuer and validity, and a random serial number."""
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -154,7 +156,8 @@ def _builder(
     )
 
 
-def _sign(builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
+def _sign_certificate_with_low_s(builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
+    """Sign an X.509 certificate repeatedly until its ECDSA signature has the low S value that Fabric expects."""
     # Fabric's MSP rewrites a certificate with high S before it serialises it, and so sends other creator bytes
     # than the file's. Half of all signatures are low: sign until one is.
     while True:
@@ -164,5 +167,6 @@ def _sign(builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> 
 
 
 def _key_identifier(public_key: ec.EllipticCurvePublicKey) -> x509.SubjectKeyIdentifier:
+    """Return the X.509 subject key identifier of a public key: the SHA-256 of its uncompressed point."""
     point = public_key.public_bytes(serialization.Encoding.X962, serialization.PublicFormat.UncompressedPoint)
     return x509.SubjectKeyIdentifier(hashlib.sha256(point).digest())

@@ -44,12 +44,12 @@ _UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
 def list_certificates(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Answer with the certificates below the caller's affiliation that pass the query's filters."""
+    """Handle `GET /certificates`: return those that match the query, within the caller's affiliation."""
     caller = ca.authenticate_token(request).identity
     ca.check_name(request)
     if not permissions.is_registrar(caller):
         permissions.require(caller, attributes.REVOKER)
-    certificates = ca.registry.certificates(_filters(request))
+    certificates = ca.registry.certificates(_certificate_query_conditions(request))
     if caller.affiliation:
         below = {identity.id for identity in ca.registry.identities_below(caller.affiliation)}
         certificates = [each for each in certificates if each.id in below]
@@ -64,7 +64,7 @@ def revoke(ca: FabricCA, request: Request) -> dict[str, Any]:
     reason = _REASONS.get(request.text("reason").lower(), 0)
     serial, aki, id_ = _normalise_hex(request.text("serial")), _normalise_hex(request.text("aki")), request.text("id")
     if serial and aki:
-        revoked = _revoke_one(ca, caller, serial, aki, id_, reason)
+        revoked = _revoke_certificate_by_serial(ca, caller, serial, aki, id_, reason)
     elif id_:
         revoked = _revoke_identity(ca, caller, id_, reason)
     else:
@@ -77,7 +77,7 @@ def revoke(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def generate_crl(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Answer with a revocation list of certificates within the request's limits of time."""
+    """Handle `POST /gencrl`: return a signed revocation list, filtered by times of revocation and expiry."""
     request.require_body()
     caller = ca.authenticate_token(request).identity
     ca.check_name(request)
@@ -106,9 +106,10 @@ def revoke_certificates(ca: FabricCA, id_: str, reason: int) -> list[IssuedCerti
     return valid
 
 
-def _revoke_one(
+def _revoke_certificate_by_serial(
     ca: FabricCA, caller: Caller, serial: str, aki: str, owner: str, reason: int
 ) -> list[IssuedCertificate]:
+    """Revoke the certificate with this serial number and authority key identifier, if the caller may do so."""
     which = f"Certificate with serial {serial} and AKI {aki}"
     with ca.registry.transaction():
         certificates = ca.registry.certificates([("serial = ?", serial), ("aki = ?", aki)])
@@ -128,6 +129,7 @@ def _revoke_one(
 
 
 def _revoke_identity(ca: FabricCA, caller: Caller, id_: str, reason: int) -> list[IssuedCertificate]:
+    """Revoke an identity and all its certificates, if the caller may do so, and return those certificates."""
     if id_ != caller.identity.id:
         _require_revoker(caller)
         _require_manager(ca, caller, id_)
@@ -137,11 +139,13 @@ def _revoke_identity(ca: FabricCA, caller: Caller, id_: str, reason: int) -> lis
 
 
 def _require_revoker(caller: Caller) -> None:
+    """Reject a caller whose `hf.Revoker` attribute does not allow it to revoke other identities' certificates."""
     if not attributes.is_true(caller.identity.values, attributes.REVOKER):
         raise not_authorized("Caller does not have authority to revoke")
 
 
 def _require_manager(ca: FabricCA, caller: Caller, id_: str) -> None:
+    """Check that an identity exists, and that the caller is a CA registrar for its affiliation and type."""
     identity = ca.registry.identity(id_)
     if identity is None:
         raise RequestRefused(404, REVOKE_ID_NOT_FOUND, f"Identity {id_} was not found")
@@ -149,20 +153,24 @@ def _require_manager(ca: FabricCA, caller: Caller, id_: str) -> None:
 
 
 def _caller_serial_and_aki(caller: Caller) -> tuple[str, str] | None:
+    """Return the serial number and authority key identifier of the caller's certificate in hex, or None."""
     if caller.certificate is None:
         return None
     return serial_hex(caller.certificate.serial_number), authority_key_hex(caller.certificate)
 
 
 def _encode_crl(ca: FabricCA, chosen: list[IssuedCertificate] | None = None) -> str:
+    """Return the CA's signed certificate revocation list as base64-encoded PEM."""
     return base64.b64encode(ca.crl(chosen).public_bytes(Encoding.PEM)).decode()
 
 
 def _normalise_hex(value: str) -> str:
+    """Return a hexadecimal identifier in lower case, without leading zeros or colons."""
     return value.lower().lstrip("0").replace(":", "")
 
 
-def _filters(request: Request) -> list[tuple[str, object]]:
+def _certificate_query_conditions(request: Request) -> list[tuple[str, object]]:
+    """Convert the query parameters of a request to list certificates into (SQL condition, value) pairs."""
     conditions: list[tuple[str, object]] = []
     if request.query.get("id"):
         conditions.append(("id = ?", request.query["id"]))
@@ -183,7 +191,7 @@ def _filters(request: Request) -> list[tuple[str, object]]:
 
 
 def _parse_query_time(text: str) -> float:
-    """Read a query's time: RFC 3339, a date, or a distance from now such as ``-30d``."""
+    """Parse an RFC 3339 time, a date, or an offset from now such as ``-30d`` into seconds since 1970."""
     relative = _DURATION.fullmatch(text.lower())
     now = datetime.datetime.now(datetime.UTC)
     try:

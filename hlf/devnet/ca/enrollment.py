@@ -41,7 +41,7 @@ def enroll(ca: FabricCA, request: Request) -> dict[str, Any]:
     """Issue a certificate to a caller with the enrolment secret, as often as the registration allows."""
     ca.check_name(request)
     caller = ca.authenticate_secret(request)
-    certificate = _sign(ca, request, caller.identity)
+    certificate = _issue_certificate_for_csr(ca, request, caller.identity)
     with ca.registry.transaction():
         ca.count_enrollment(caller.identity)
         ca.registry.add_certificate(caller.identity.id, certificate)
@@ -49,15 +49,16 @@ def enroll(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def reenroll(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Issue another certificate to the holder of a valid one."""
+    """Handle `POST /reenroll`: issue a new certificate to a caller that authenticates with a valid one."""
     ca.check_name(request)
     caller = ca.authenticate_token(request)
-    certificate = _sign(ca, request, caller.identity)
+    certificate = _issue_certificate_for_csr(ca, request, caller.identity)
     ca.registry.add_certificate(caller.identity.id, certificate)
     return _enrollment_response(ca, request, certificate)
 
 
 def _enrollment_response(ca: FabricCA, request: Request, certificate: x509.Certificate) -> dict[str, Any]:
+    """Return the JSON result of an enrolment: the new certificate in base64, and its issuer's information."""
     tls = request.text("profile") == "tls"
     return {
         "Cert": base64.b64encode(certificate_pem(certificate)).decode(),
@@ -66,7 +67,8 @@ def _enrollment_response(ca: FabricCA, request: Request, certificate: x509.Certi
     }
 
 
-def _sign(ca: FabricCA, request: Request, identity: RegisteredIdentity) -> x509.Certificate:
+def _issue_certificate_for_csr(ca: FabricCA, request: Request, identity: RegisteredIdentity) -> x509.Certificate:
+    """Validate an enrolment request's certificate signing request, and issue its MSP or TLS certificate."""
     request.require_body()
     profile = request.text("profile")
     if profile not in ("", "tls"):
@@ -75,7 +77,7 @@ def _sign(ca: FabricCA, request: Request, identity: RegisteredIdentity) -> x509.
     key = csr.public_key()
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, _CURVES):
         raise RequestRefused(400, BAD_CSR, "the key must be ECDSA on P-256 or P-384")
-    if _values(csr.subject, NameOID.COMMON_NAME) != [identity.id]:
+    if _x509_name_attribute_values(csr.subject, NameOID.COMMON_NAME) != [identity.id]:
         raise RequestRefused(403, COMMON_NAME, "The CSR subject common name must equal the enrollment ID")
     try:
         chosen = attributes.for_certificate(identity.attributes, _attribute_requests(request))
@@ -84,9 +86,9 @@ def _sign(ca: FabricCA, request: Request, identity: RegisteredIdentity) -> x509.
     try:
         return (ca.tls_authority if profile == "tls" else ca.authority).issue(
             key,
-            _subject(csr.subject, identity),
+            _build_certificate_subject(csr.subject, identity),
             attributes=chosen,
-            hosts=_hosts(request, csr),
+            hosts=_requested_host_names(request, csr),
             tls=profile == "tls",
             not_after=datetime.datetime.now(datetime.UTC) + LIFETIME,
         )
@@ -95,6 +97,7 @@ def _sign(ca: FabricCA, request: Request, identity: RegisteredIdentity) -> x509.
 
 
 def _read_csr(request: Request) -> x509.CertificateSigningRequest:
+    """Parse a request's certificate signing request, rejecting a bad signature or a request for a CA certificate."""
     try:
         csr = x509.load_pem_x509_csr(request.text("certificate_request").encode())
         valid = csr.is_signature_valid
@@ -110,6 +113,7 @@ def _read_csr(request: Request) -> x509.CertificateSigningRequest:
 
 
 def _attribute_requests(request: Request) -> list[tuple[str, bool]] | None:
+    """Return (name, is optional) for each attribute that an enrolment asks to have in its certificate, or None."""
     objects = request.objects("attr_reqs")
     if objects is None:
         return None
@@ -119,8 +123,11 @@ def _attribute_requests(request: Request) -> list[tuple[str, bool]] | None:
     return [(str(name), bool(optional)) for name, optional in requests]
 
 
-def _subject(requested: x509.Name, identity: RegisteredIdentity) -> x509.Name:
-    """Build the subject: country, state, locality and organisation from the CSR; OUs from type and affiliation."""
+def _build_certificate_subject(requested: x509.Name, identity: RegisteredIdentity) -> x509.Name:
+    """Build an enrolment certificate's subject name from the signing request and the registered identity.
+
+    Country, state, locality and organisation come from the request. The OUs are the identity's type and affiliation.
+    """
     kept = [name for oid in _COPIED_SUBJECT_FIELDS for name in requested.get_attributes_for_oid(oid)]
     for name in kept:
         if isinstance(name.value, bytes) or len(name.value) > _MAX_FIELD_LENGTHS.get(name.oid, 64):
@@ -130,7 +137,8 @@ def _subject(requested: x509.Name, identity: RegisteredIdentity) -> x509.Name:
     return x509.Name([*kept, x509.NameAttribute(NameOID.COMMON_NAME, identity.id)])
 
 
-def _hosts(request: Request, csr: x509.CertificateSigningRequest) -> list[str]:
+def _requested_host_names(request: Request, csr: x509.CertificateSigningRequest) -> list[str]:
+    """Return the DNS names and IP addresses for a new certificate, from the request's `hosts` or else its CSR."""
     hosts = request.texts("hosts")
     if hosts:
         return hosts
@@ -141,5 +149,5 @@ def _hosts(request: Request, csr: x509.CertificateSigningRequest) -> list[str]:
     return [*names.get_values_for_type(x509.DNSName), *map(str, names.get_values_for_type(x509.IPAddress))]
 
 
-def _values(name: x509.Name, oid: x509.ObjectIdentifier) -> list[str]:
+def _x509_name_attribute_values(name: x509.Name, oid: x509.ObjectIdentifier) -> list[str]:
     return [str(attribute.value) for attribute in name.get_attributes_for_oid(oid)]

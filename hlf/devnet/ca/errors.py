@@ -55,12 +55,12 @@ class RequestRefused(Exception):  # noqa: N818 -- what happened
 
 
 def not_authenticated(reason: str) -> RequestRefused:
-    """Return the refusal of a caller whose identity is not proven."""
+    """Log why a caller's authentication failed, and return a 401 error that does not reveal the reason."""
     _log.info("authentication failed: %s", reason)
     return RequestRefused(401, AUTHENTICATION, "Authentication failure")
 
 
 def not_authorized(reason: str) -> RequestRefused:
-    """Return the refusal of a caller who may not do this."""
+    """Log why a caller lacks permission, and return a 403 error that does not reveal the reason."""
     _log.info("authorization failed: %s", reason)
     return RequestRefused(403, AUTHORIZATION, "Authorization failure")

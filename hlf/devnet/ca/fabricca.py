@@ -103,13 +103,14 @@ class FabricCA:
             listener(self.crl())
 
     def announce_revocations(self) -> None:
+        """Sign a new certificate revocation list, and pass it to every registered listener."""
         with self._announcing:
             crl = self.crl()
             for listener in self._listeners:
                 listener(crl)
 
     def crl(self, chosen: Iterable[IssuedCertificate] | None = None) -> x509.CertificateRevocationList:
-        """Sign the list of all revoked member certificates, or of the chosen ones."""
+        """Return a signed revocation list of all revoked member certificates, or only of those in `chosen`."""
         ours = authority_key_hex_of(self.authority)
         if chosen is None:
             chosen = self.registry.certificates([("revoked > ?", 0)])
@@ -120,7 +121,7 @@ class FabricCA:
         )
 
     def info(self, authority: CertificateAuthority | None = None) -> dict[str, str]:
-        """Return what ``cainfo`` answers; Idemix, which this CA does not offer, has empty keys."""
+        """Return the CA's name, certificate chain and version, as Fabric CA's `cainfo` endpoint reports them."""
         chain = (authority or self.authority).certificate_pem
         return {
             "CAName": self.name,
@@ -138,12 +139,12 @@ class FabricCA:
 
     def authenticate_secret(self, request: Request) -> Caller:
         """Check enrolment id and secret. After ten wrong secrets in a row, the identity is locked."""
-        self._require_authorization(request)
+        self._require_authorization_header(request)
         id_, secret = _parse_basic_auth(request.authorization)
-        self._unlocked(id_)
+        self._require_unlocked_identity(id_)
         matches = self.registry.secret_matches(id_, secret)  # slow on purpose, so outside of the transaction
         with self.registry.transaction():
-            identity = self._unlocked(id_)
+            identity = self._require_unlocked_identity(id_)
             failures = 0 if matches else identity.failures + 1
             if failures != identity.failures:
                 identity = replace(identity, failures=failures)
@@ -154,7 +155,7 @@ class FabricCA:
         return Caller(identity)
 
     def count_enrollment(self, identity: RegisteredIdentity) -> None:
-        """Use up one of the identity's enrolments; the secret may have been used elsewhere meanwhile."""
+        """Count one more enrolment of an identity, after checking again that it has not reached its limit."""
         with self.registry.transaction():
             current = self.registry.identity(identity.id)
             if current is None:
@@ -163,8 +164,11 @@ class FabricCA:
             self.registry.put_identity(replace(current, state=current.state + 1))
 
     def authenticate_token(self, request: Request) -> Caller:
-        """Check a token: signature, certificate, expiry, revocation, registration."""
-        self._require_authorization(request)
+        """Authenticate a request by its signed token, and return the caller.
+
+        The token's certificate must be issued by this CA, unexpired, unrevoked and held by a registered identity.
+        """
+        self._require_authorization_header(request)
         try:
             certificate = verify_token(request.authorization, request.method, request.uri, request.body)
             certificate.verify_directly_issued_by(self.authority.certificate)
@@ -182,7 +186,8 @@ class FabricCA:
             raise not_authenticated(f"{issued[0].id!r} is not registered, or was revoked")
         return Caller(identity, certificate)
 
-    def _unlocked(self, id_: str) -> RegisteredIdentity:
+    def _require_unlocked_identity(self, id_: str) -> RegisteredIdentity:
+        """Return a registered identity, rejecting one that is unknown or locked after too many wrong secrets."""
         identity = self.registry.identity(id_)
         if identity is None:
             raise not_authenticated(f"{id_!r} is not registered")
@@ -194,18 +199,19 @@ class FabricCA:
             raise RequestRefused(401, PASSWORD_ATTEMPTS, message)
         return identity
 
-    def _require_authorization(self, request: Request) -> None:
+    def _require_authorization_header(self, request: Request) -> None:
         if not request.authorization:
             raise RequestRefused(401, NO_AUTHORIZATION, "No authorization header")
 
 
 def authority_key_hex_of(authority: CertificateAuthority) -> str:
-    """Return the key identifier that certificates of this authority name."""
+    """Return a CA's own key identifier in hex, which its certificates carry as their authority key identifier."""
     own = authority.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     return own.digest.hex().lstrip("0")
 
 
 def _check_enrollments(identity: RegisteredIdentity) -> None:
+    """Reject an identity that is revoked or has used up its allowed number of enrolments."""
     if identity.state == REVOKED:
         raise not_authenticated(f"{identity.id!r} is revoked")
     if identity.max_enrollments != -1 and identity.state >= identity.max_enrollments:

@@ -33,7 +33,7 @@ def register(ca: FabricCA, request: Request) -> dict[str, Any]:
     request.require_body()
     ca.check_name(request)
     caller = ca.authenticate_token(request).identity
-    _, secret = _register(ca, request, caller)
+    _, secret = _register_from_request(ca, request, caller)
     return {"secret": secret}
 
 
@@ -42,12 +42,12 @@ def add_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
     ca.check_name(request)
     caller = ca.authenticate_token(request).identity
     request.require_body()
-    identity, secret = _register(ca, request, caller)
+    identity, secret = _register_from_request(ca, request, caller)
     return {**describe(identity), "secret": secret, "caname": ca.name}
 
 
 def list_identities(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Answer with the identities that the caller may manage."""
+    """Handle `GET /identities`: return the registered identities that the caller may manage."""
     ca.check_name(request)
     caller = ca.authenticate_token(request).identity
     if not permissions.is_registrar(caller):
@@ -58,15 +58,16 @@ def list_identities(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def get_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
+    """Handle `GET /identities/{name}`: return that registered identity, if the caller may manage it."""
     _, identity = _caller_and_managed_identity(ca, request)
     return {**describe(identity), "caname": ca.name}
 
 
 def modify_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Change what the request names, and leave the rest."""
+    """Handle `PUT /identities/{name}`: change the affiliation, type, attributes, enrolment limit or secret."""
     caller, identity = _caller_and_managed_identity(ca, request)
     request.require_body()
-    requested = _attributes(request)
+    requested = _parse_request_attributes(request)
     affiliation, kind, secret = request.text("affiliation"), request.text("type"), request.text("secret")
     changed = identity
     if affiliation:
@@ -109,7 +110,7 @@ def remove_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def describe(identity: RegisteredIdentity) -> dict[str, Any]:
-    """Return an identity as the API writes it."""
+    """Return a registered identity as JSON for the CA's REST API, without its secret."""
     return {
         "id": identity.id,
         "type": identity.type,
@@ -130,14 +131,17 @@ def _caller_and_managed_identity(ca: FabricCA, request: Request) -> tuple[Regist
     return caller, identity
 
 
-def _register(ca: FabricCA, request: Request, caller: RegisteredIdentity) -> tuple[RegisteredIdentity, str]:
+def _register_from_request(
+    ca: FabricCA, request: Request, caller: RegisteredIdentity
+) -> tuple[RegisteredIdentity, str]:
+    """Check the registrar's permissions, register the requested identity, and return it with its secret."""
     id_ = request.text("id")
     if not id_:
         raise RequestRefused(400, ADD_IDENTITY, "Missing 'ID' in request to add a new identity")
     kind = request.text("type") or caller.type
     affiliation = request.text("affiliation") or caller.affiliation
     affiliation = "" if affiliation == "." else affiliation
-    requested = _attributes(request)
+    requested = _parse_request_attributes(request)
     permissions.require_type(caller, kind)
     permissions.require_affiliation(caller, affiliation)
     if affiliation and not ca.registry.has_affiliation(affiliation):
@@ -157,7 +161,8 @@ def _register(ca: FabricCA, request: Request, caller: RegisteredIdentity) -> tup
     return identity, secret
 
 
-def _attributes(request: Request) -> list[Attribute]:
+def _parse_request_attributes(request: Request) -> list[Attribute]:
+    """Parse the `attrs` list in a CA request's body into the attributes to give an identity."""
     given = []
     for each in request.objects("attrs") or []:
         name, value, ecert = each.get("name"), each.get("value", ""), each.get("ecert", False)
@@ -170,6 +175,7 @@ def _attributes(request: Request) -> list[Attribute]:
 def _check_attributes(
     requested: Sequence[Attribute], caller: RegisteredIdentity, existing: RegisteredIdentity | None = None
 ) -> None:
+    """Reject a CA request with status 403 if its caller may not give an identity the requested attributes."""
     try:
         attributes.check_registration(requested, caller.values, existing.values if existing else None)
     except AttributeRefused as error:

@@ -58,6 +58,7 @@ class RegisteredIdentity:
 
     @property
     def values(self) -> dict[str, str]:
+        """The values of the identity's attributes, by name."""
         return {attribute.name: attribute.value for attribute in self.attributes}
 
 
@@ -83,12 +84,13 @@ class Registry:
         self._db.executescript(_SCHEMA)
 
     def close(self) -> None:
+        """Close the CA's SQLite database."""
         with self._lock:
             self._db.close()
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        """Make everything inside happen together or not at all; may be nested."""
+        """Run the context in one SQLite transaction, which an exception rolls back. Contexts may be nested."""
         with self._lock:
             if self._db.in_transaction:
                 yield
@@ -102,12 +104,14 @@ class Registry:
             self._db.execute("COMMIT")
 
     def identity(self, id_: str) -> RegisteredIdentity | None:
+        """Return the registered identity with this enrolment ID, or None if there is none."""
         identities = self.identities("WHERE id = ?", [id_])
         return identities[0] if identities else None
 
     def identities(self, where: str = "", values: Sequence[Any] = ()) -> list[RegisteredIdentity]:
+        """Return the registered identities in order of ID, optionally filtered by an SQL `WHERE` clause."""
         query = "SELECT id, type, affiliation, attributes, max_enrollments, state, failures FROM identities "
-        rows = self._query(query + where + " ORDER BY id", values)
+        rows = self._execute_sql(query + where + " ORDER BY id", values)
         return [
             RegisteredIdentity(
                 row[0], row[1], row[2], tuple(Attribute(**each) for each in json.loads(row[3])), *row[4:]
@@ -116,10 +120,12 @@ class Registry:
         ]
 
     def identities_below(self, affiliation: str) -> list[RegisteredIdentity]:
-        """Return the identities of an affiliation and of those below it; of all for the root."""
+        """Return the identities in an affiliation and its descendants. The empty affiliation gives all identities."""
         if not affiliation:
             return self.identities()
-        return self.identities("WHERE affiliation = ? OR substr(affiliation, 1, ?) = ?", _below(affiliation))
+        return self.identities(
+            "WHERE affiliation = ? OR substr(affiliation, 1, ?) = ?", _affiliation_query_parameters(affiliation)
+        )
 
     def put_identity(self, identity: RegisteredIdentity, secret: str | None = None) -> None:
         """Insert or update an identity. Without `secret`, an existing secret is kept."""
@@ -128,36 +134,38 @@ class Registry:
             **asdict(identity),
             "attributes": json.dumps([asdict(each) for each in identity.attributes]),
             "salt": salt,
-            "secret": b"" if secret is None else _hash(secret, salt),
+            "secret": b"" if secret is None else _scrypt_hash_secret(secret, salt),
         }
         kept = {"id"} if secret is not None else {"id", "salt", "secret"}
         changed = ", ".join(f"{column} = excluded.{column}" for column in values if column not in kept)
         columns, places = ", ".join(values), ", ".join(f":{column}" for column in values)
         query = f"INSERT INTO identities ({columns}) VALUES ({places}) ON CONFLICT (id) DO UPDATE SET {changed}"  # noqa: S608 -- columns are ours
-        self._query(query, values)
+        self._execute_sql(query, values)
 
     def set_state(self, id_: str, state: int) -> None:
-        self._query("UPDATE identities SET state = ? WHERE id = ?", [state, id_])
+        """Set an identity's state, which is its number of enrolments so far, or `REVOKED`."""
+        self._execute_sql("UPDATE identities SET state = ? WHERE id = ?", [state, id_])
 
     def remove_identity(self, id_: str) -> None:
-        self._query("DELETE FROM identities WHERE id = ?", [id_])
+        self._execute_sql("DELETE FROM identities WHERE id = ?", [id_])
 
     def secret_matches(self, id_: str, secret: str) -> bool:
-        rows = self._query("SELECT salt, secret FROM identities WHERE id = ?", [id_])
+        """Return whether a secret matches the salted hash that is stored for an identity."""
+        rows = self._execute_sql("SELECT salt, secret FROM identities WHERE id = ?", [id_])
         if not rows or not rows[0][1]:
             return False
         salt, expected = rows[0]
-        return hmac.compare_digest(expected, _hash(secret, salt))
+        return hmac.compare_digest(expected, _scrypt_hash_secret(secret, salt))
 
     def affiliations(self, below: str = "") -> list[str]:
-        """Return an affiliation and those below it; all of them for the root."""
+        """Return the sorted names of an affiliation and its descendants, or by default of all affiliations."""
         if not below:
-            return [row[0] for row in self._query("SELECT name FROM affiliations ORDER BY name")]
+            return [row[0] for row in self._execute_sql("SELECT name FROM affiliations ORDER BY name")]
         query = "SELECT name FROM affiliations WHERE name = ? OR substr(name, 1, ?) = ? ORDER BY name"
-        return [row[0] for row in self._query(query, _below(below))]
+        return [row[0] for row in self._execute_sql(query, _affiliation_query_parameters(below))]
 
     def has_affiliation(self, name: str) -> bool:
-        return bool(self._query("SELECT 1 FROM affiliations WHERE name = ?", [name]))
+        return bool(self._execute_sql("SELECT 1 FROM affiliations WHERE name = ?", [name]))
 
     def add_affiliations(self, names: Iterable[str]) -> None:
         with self.transaction():
@@ -170,6 +178,7 @@ class Registry:
                 self._db.execute("DELETE FROM affiliations WHERE name = ?", [name])
 
     def add_certificate(self, id_: str, certificate: x509.Certificate) -> None:
+        """Record a certificate that was issued to an identity, unless it is already recorded."""
         values = (
             serial_hex(certificate.serial_number),
             authority_key_hex(certificate),
@@ -177,15 +186,18 @@ class Registry:
             certificate_pem(certificate).decode(),
             certificate.not_valid_after_utc.timestamp(),
         )
-        self._query("INSERT OR IGNORE INTO certificates (serial, aki, id, pem, expires) VALUES (?, ?, ?, ?, ?)", values)
+        self._execute_sql(
+            "INSERT OR IGNORE INTO certificates (serial, aki, id, pem, expires) VALUES (?, ?, ?, ?, ?)", values
+        )
 
     def certificates(self, conditions: Sequence[tuple[str, object]] = ()) -> list[IssuedCertificate]:
         """Return the certificates that meet all conditions, such as ``("revoked > ?", 0)``."""
         where = " AND ".join(condition for condition, _ in conditions) or "1"
         query = f"SELECT serial, aki, id, pem, expires, revoked FROM certificates WHERE {where} ORDER BY rowid"  # noqa: S608 -- conditions are ours, values are bound
-        return [IssuedCertificate(*row) for row in self._query(query, [value for _, value in conditions])]
+        return [IssuedCertificate(*row) for row in self._execute_sql(query, [value for _, value in conditions])]
 
     def revoke(self, certificates: Iterable[IssuedCertificate], reason: int) -> None:
+        """Mark certificates as revoked from now on, with a numeric reason code."""
         now = datetime.datetime.now(datetime.UTC).timestamp()
         with self.transaction():
             for certificate in certificates:
@@ -194,12 +206,14 @@ class Registry:
                     (now, reason, certificate.serial, certificate.aki),
                 )
 
-    def _query(self, query: str, values: Sequence[Any] | Mapping[str, Any] = ()) -> list[tuple[Any, ...]]:
+    def _execute_sql(self, query: str, values: Sequence[Any] | Mapping[str, Any] = ()) -> list[tuple[Any, ...]]:
+        """Execute an SQL statement under the registry's lock, and return all result rows."""
         with self._lock:
             return self._db.execute(query, values).fetchall()
 
 
 def serial_hex(serial: int) -> str:
+    """Return a certificate's serial number in lower-case hex, without leading zeros."""
     return f"{serial:x}"
 
 
@@ -209,10 +223,11 @@ def authority_key_hex(certificate: x509.Certificate) -> str:
     return (identifier or b"").hex().lstrip("0")
 
 
-def _below(affiliation: str) -> tuple[str, int, str]:
+def _affiliation_query_parameters(affiliation: str) -> tuple[str, int, str]:
+    """Return (name, prefix length, prefix), the SQL parameters that match an affiliation and its descendants."""
     prefix = affiliation + "."
     return affiliation, len(prefix), prefix
 
 
-def _hash(secret: str, salt: bytes) -> bytes:
+def _scrypt_hash_secret(secret: str, salt: bytes) -> bytes:
     return hashlib.scrypt(secret.encode(), salt=salt, n=2**13, r=8, p=1)

@@ -58,28 +58,32 @@ class Request:
             raise RequestRefused(400, EMPTY_BODY, "Empty request body")
 
     def text(self, key: str) -> str:
-        return self._field(key, str, "")
+        """Return a string field of the JSON body, or "" if it is absent."""
+        return self._typed_body_field(key, str, "")
 
     def integer(self, key: str) -> int:
-        value = self._field(key, int, 0)
+        """Return a 32-bit integer field of the JSON body, or 0 if it is absent."""
+        value = self._typed_body_field(key, int, 0)
         if isinstance(value, bool) or abs(value) >= 2**31:
             raise RequestRefused(400, BAD_BODY, f"Invalid request body: {key} is not a number that it can be")
         return value
 
     def boolean(self, key: str) -> bool:
-        return self._field(key, bool, False)
+        """Return a boolean field of the JSON body, or False if it is absent."""
+        return self._typed_body_field(key, bool, False)
 
     def objects(self, key: str) -> list[dict[str, Any]] | None:
         """Return a list of objects, or None if the body has no such key."""
         if key not in self.fields:
             return None
-        values: list[Any] = self._field(key, list, [])
+        values: list[Any] = self._typed_body_field(key, list, [])
         if not all(isinstance(value, dict) for value in values):
             raise RequestRefused(400, BAD_BODY, f"Invalid request body: {key} is not a list of objects")
         return values
 
     def texts(self, key: str) -> list[str]:
-        values: list[Any] = self._field(key, list, [])
+        """Return a field of the JSON body that is a list of strings, or an empty list if it is absent."""
+        values: list[Any] = self._typed_body_field(key, list, [])
         if not all(isinstance(value, str) for value in values):
             raise RequestRefused(400, BAD_BODY, f"Invalid request body: {key} is not a list of strings")
         return values
@@ -91,7 +95,8 @@ class Request:
             raise RequestRefused(400, BAD_BODY, f"Failed to correctly parse value of '{key}' query parameter: {value}")
         return value in _TRUE
 
-    def _field(self, key: str, kind: type[_Value], default: _Value) -> _Value:
+    def _typed_body_field(self, key: str, kind: type[_Value], default: _Value) -> _Value:
+        """Return a field of the JSON body or a default, rejecting a value of another type with status 400."""
         value = self.fields.get(key, default)
         if not isinstance(value, kind):
             raise RequestRefused(400, BAD_BODY, f"Invalid request body: {key} is not a {kind.__name__}")

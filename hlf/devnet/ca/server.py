@@ -39,7 +39,7 @@ class CAServer:
         self.port = port
 
     async def start(self) -> None:
-        """Listen; when this returns, connections are accepted.
+        """Start the CA's HTTPS server, and return once it accepts connections.
 
         Raises:
             OSError: The port is taken.
@@ -91,14 +91,17 @@ class _Embedded(uvicorn.Server):
         self._ending = asyncio.Event()
 
     def end(self) -> None:
+        """Ask the uvicorn server to shut down, and wake its main loop at once."""
         self.should_exit = True
         self._ending.set()
 
     async def main_loop(self) -> None:
+        """Run uvicorn's periodic tick once a second until the server is asked to exit."""
         while not await self.on_tick(0):  # updates the Date header, and returns whether to exit
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._ending.wait(), 1.0)
 
     @contextmanager
     def capture_signals(self) -> Iterator[None]:
+        """Override uvicorn's signal handling to do nothing, because the host process handles signals."""
         yield

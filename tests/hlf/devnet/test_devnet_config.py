@@ -10,7 +10,7 @@ import pytest
 from hlf import policydsl
 from hlf.chaincode import Response
 from hlf.channel.channelconfig import BatchSettings
-from hlf.devnet.__main__ import _chaincodes
+from hlf.devnet.__main__ import _parse_chaincode_options
 from hlf.devnet.chaincode import ChaincodeServer
 from hlf.devnet.config import ChaincodeConfig, DevnetConfig, InvalidConfig
 from hlf.devnet.initial_chaincodes import configured_chaincodes, import_factories
@@ -124,7 +124,7 @@ def test_a_chaincodes_own_policy_is_stronger_than_the_general_one():
 
 
 def test_chaincodes_are_named_on_the_command_line():
-    (kv,) = _chaincodes(["kv@org1=127.0.0.1:1", "kv@org3=127.0.0.1:3"])
+    (kv,) = _parse_chaincode_options(["kv@org1=127.0.0.1:1", "kv@org3=127.0.0.1:3"])
     assert kv == ChaincodeConfig(
         "kv", {"Org1MSP": ChaincodeServer("127.0.0.1:1"), "Org3MSP": ChaincodeServer("127.0.0.1:3")}
     )
@@ -133,7 +133,7 @@ def test_chaincodes_are_named_on_the_command_line():
 @pytest.mark.parametrize("text", ["kv", "kv@org1", "kv@=h:1", "@org1=h:1", "kv@hospital=h:1"])
 def test_a_malformed_chaincode_option_shows_the_expected_form(text):
     with pytest.raises(InvalidConfig, match="NAME@ORG=ADDRESS is needed"):
-        _chaincodes([text])
+        _parse_chaincode_options([text])
 
 
 OWN = ChaincodeServer.in_process("fl_chaincode.server:FLChaincode", "kv_1.0")
@@ -145,7 +145,7 @@ def test_the_address_inside_selects_an_in_process_chaincode(address):
 
     assert config.chaincodes[0].servers == {"Org1MSP": OWN}
     assert DevnetConfig.from_json(config.to_json()) == config
-    assert _chaincodes(["kv@org1=inside"])[0].servers["Org1MSP"].inside == OWN.inside
+    assert _parse_chaincode_options(["kv@org1=inside"])[0].servers["Org1MSP"].inside == OWN.inside
 
 
 def test_an_in_process_chaincodes_factory_is_imported_by_name():

@@ -112,7 +112,7 @@ class RejectPolicy:
     """A policy that nothing satisfies, used in place of a missing one."""
 
     def evaluate(self, identities: Sequence[Identity], msps: MSPManager) -> bool:
-        """Return False, whoever has signed."""
+        """Return False for any set of signers."""
         return False
 
 

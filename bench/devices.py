@@ -34,9 +34,9 @@ class _Simulated(Device):
 
     update: bytes
 
-    def _answer(self, work: dict[str, Any]) -> bytes:
+    def _compute_counts_or_update(self, work: dict[str, Any]) -> bytes:
         """Fetch the round's model, and return the fixed update instead of training."""
-        self._model(work["model"]["digest"], work["model"]["size"])
+        self._download_model(work["model"]["digest"], work["model"]["size"])
         return self.update
 
 

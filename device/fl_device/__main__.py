@@ -14,7 +14,7 @@ from fl_device.errors import DeviceError
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command and return its exit status."""
+    """Run the `fl-device` command, which trains on this machine's data until stopped; return its exit status."""
     parser = argparse.ArgumentParser(
         prog="fl-device", description="Train on this machine's own data, which never leaves it, for its organisation."
     )

@@ -56,7 +56,7 @@ class Identity:
 
     @classmethod
     def load(cls, path: Path) -> Identity:
-        """Read the file.
+        """Read a device's name, secret, service address and root certificate from its JSON credentials file.
 
         Raises:
             DeviceError: The file cannot be read, or is not a device's credentials file.
@@ -98,7 +98,7 @@ class Device:
         self.sent = 0
 
     def run(self) -> None:
-        """Take part until the process ends, and retry failed connections with exponential backoff.
+        """Poll the service for training work until the process ends, retrying failures with exponential backoff.
 
         Raises:
             DeviceError: A problem that an operator must fix. It is also reported to the service.
@@ -122,7 +122,7 @@ class Device:
                 time.sleep(pause)
 
     def step(self) -> float:
-        """Ask for work, and do it; return after how many seconds to ask again.
+        """Ask the service for work once, and do any that it assigns; return the seconds until the next poll.
 
         Raises:
             DeviceError: Data or model do not fit, or the device is not known any more.
@@ -131,14 +131,14 @@ class Device:
         """
         try:
             examples = self._data.count(self._task)
-            answer, pause = self._ask(f"/v1/work?examples={examples}")
+            answer, pause = self._get_json(f"/v1/work?examples={examples}")
             self._task = answer.get("task")
             if answer["state"] != "train":
                 # If the task changes the number of usable examples, report the new number at once.
                 return max(1.0, pause) if examples == self._data.count(self._require_supported(self._task)) else 0.0
-            self._send(answer)
+            self._send_update(answer)
         except DeviceError as error:
-            self._report(error)
+            self._report_error(error)
             raise
         return 0.0
 
@@ -148,16 +148,16 @@ class Device:
             self._connection.close()
             self._connection = None
 
-    def _send(self, work: dict[str, Any]) -> None:
+    def _send_update(self, work: dict[str, Any]) -> None:
         """Send the update for a round; train first unless it is still in memory."""
         if work["round"] != self._round:
             self._examples = self._data.count(self._require_supported(work["task"]))
             self._round, self._update = "", b""  # Free the old update first: two may not fit in memory.
-            self._update = self._answer(work)
+            self._update = self._compute_counts_or_update(work)
             self._round = work["round"]
         headers = {"X-Examples": str(self._examples), "Content-Length": str(len(self._update))}
         # A file object is sent in blocks, each with its own timeout. A slow upload can take minutes.
-        status, _, content = self._call("PUT", f"/v1/updates/{self._round}", BytesIO(self._update), headers)
+        status, _, content = self._send_request("PUT", f"/v1/updates/{self._round}", BytesIO(self._update), headers)
         if status == http.client.CONFLICT:
             self._round, self._update = "", b""
         elif status != http.client.OK:
@@ -166,20 +166,22 @@ class Device:
             self.sent += 1
             logger.info("sent what was learnt from %d examples", self._examples)
 
-    def _answer(self, work: dict[str, Any]) -> bytes:
-        """Return what the service asks for: counts, or an update."""
+    def _compute_counts_or_update(self, work: dict[str, Any]) -> bytes:
+        """Compute the bytes that the service asks for: histogram counts of the device's table, or a model update."""
         if work["task"]["kind"] == COUNTS:
             return self._data.table(work["task"]).counts().astype("<i4").tobytes()
         x, y = self._data.examples(work["task"])
-        return train(work, self._model(work["model"]["digest"], work["model"]["size"]), x, y, self._identity.name)
+        return train(
+            work, self._download_model(work["model"]["digest"], work["model"]["size"]), x, y, self._identity.name
+        )
 
-    def _model(self, digest: str, size: int) -> bytes:
+    def _download_model(self, digest: str, size: int) -> bytes:
         """Download and verify a model. After a broken connection, the next call resumes the download."""
         if self._fetched[0] != digest:
             self._fetched = (digest, b"")
         while (before := len(self._fetched[1])) < size:
             headers = {"Range": f"bytes={before}-"} if before else {}
-            status, _, part = self._call("GET", f"/v1/models/{digest}", headers=headers)
+            status, _, part = self._send_request("GET", f"/v1/models/{digest}", headers=headers)
             if status not in (http.client.OK, http.client.PARTIAL_CONTENT) or not part:
                 raise OSError(f"the model is not there any more: {status}")
             self._fetched = (digest, part if status == http.client.OK else self._fetched[1] + part)
@@ -189,19 +191,21 @@ class Device:
         return model
 
     def _require_supported(self, task: dict[str, Any] | None) -> dict[str, Any] | None:
+        """Return the task unchanged; raise `DeviceError` if devices cannot train its kind of model."""
         if task is not None and task["kind"] not in _KINDS:
             raise DeviceError("FL-MODEL-KIND", f"devices do not train models of the kind {task['kind']!r}")
         return task
 
-    def _report(self, error: DeviceError) -> None:
+    def _report_error(self, error: DeviceError) -> None:
         """Report an error's code to the service, which shows it with this device's name."""
         try:
-            self._call("GET", f"/v1/work?examples=0&problem={error.code}")
+            self._send_request("GET", f"/v1/work?examples=0&problem={error.code}")
         except (OSError, http.client.HTTPException, DeviceError, Busy) as failure:
             logger.info("the problem could not be reported: %s", failure)
 
-    def _ask(self, path: str) -> tuple[dict[str, Any], float]:
-        status, pause, content = self._call("GET", path)
+    def _get_json(self, path: str) -> tuple[dict[str, Any], float]:
+        """Send a GET request to the service; return its JSON response and its Retry-After time in seconds."""
+        status, pause, content = self._send_request("GET", path)
         if status != http.client.OK:
             raise OSError(f"{status} {content[:200].decode(errors='replace')}")
         try:
@@ -227,7 +231,7 @@ class Device:
         connection.set_tunnel(host, port, proxy_headers)
         return connection
 
-    def _call(
+    def _send_request(
         self, method: str, path: str, body: BytesIO | None = None, headers: dict[str, str] | None = None
     ) -> tuple[int, float, bytes]:
         """Send a request, and return the response's status, Retry-After in seconds, and body."""

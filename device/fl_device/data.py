@@ -40,7 +40,7 @@ class OwnData:
         self._examples: Examples | None = None
 
     def count(self, task: dict[str, Any] | None) -> int:
-        """Return how many examples there are that fit the task; 0 for a table as long as there is no task.
+        """Return the number of examples in the device's data file; 0 for a table while no task says how to read it.
 
         Raises:
             DeviceError: They do not fit.
@@ -50,7 +50,7 @@ class OwnData:
         return len(self.table(task)) if task and task["kind"] == COUNTS else len(self.examples(task)[0])
 
     def table(self, task: dict[str, Any]) -> Table:
-        """Return the records of a table, in the task's terms.
+        """Return the device's CSV table, parsed with the task's column descriptions.
 
         Raises:
             DeviceError: They do not fit.
@@ -69,7 +69,7 @@ class OwnData:
         return self._table
 
     def examples(self, task: dict[str, Any] | None) -> Examples:
-        """Return features `[n, …]` and labels, which fit the task if one is given.
+        """Return the device's features `[n, …]` and labels, checked against the task if one is given.
 
         Raises:
             DeviceError: They do not fit.
@@ -96,6 +96,7 @@ class OwnData:
 
 
 def _load_arrays(path: Path) -> Examples:
+    """Load features `x` and labels `y` from an .npz file, and check that they are finite numeric arrays."""
     try:
         with np.load(path, allow_pickle=False) as file:  # Unpickling could run code.
             x, y = file["x"], file["y"]
@@ -114,6 +115,7 @@ def _load_arrays(path: Path) -> Examples:
 
 
 def _check_fits_task(x: npt.NDArray[Any], y: npt.NDArray[Any], task: dict[str, Any]) -> None:
+    """Raise `DeviceError` if the features or labels do not fit the task's model and loss."""
     inputs, outputs = task["layers"][0], task["layers"][-1]
     if x.shape[1:] != (inputs,):
         message = f"each example has features of the shape {list(x.shape[1:])}, the model takes [{inputs}]"

@@ -28,7 +28,7 @@ def train(
     sample_weights: npt.NDArray[Any] | None = None,
     extra_gradient: Callable[[int, Float64], Float64] | None = None,
 ) -> Weights:
-    """Return the weights after a step of stochastic gradient descent for each batch.
+    """Train a multilayer perceptron by one SGD step for each mini-batch, and return its new weights.
 
     Args:
         weights: The initial weights, float32 or float64. They are not modified.
@@ -64,7 +64,7 @@ def batches_of(count: int, size: int, seed: int, epochs: int) -> list[npt.NDArra
 
 
 def each_batch(count: int, size: int, seed: int, epochs: int) -> Iterator[npt.NDArray[np.int64]]:
-    """Yield what `batches_of` returns, with one epoch in memory at a time."""
+    """Yield the example indices of each shuffled mini-batch, holding only one epoch's order in memory."""
     for epoch in range(epochs):
         order = np.random.default_rng((seed, epoch)).permutation(count)
         yield from (order[start : start + size] for start in range(0, count, size))
@@ -86,7 +86,7 @@ def gradients(
 
 
 def forward(weights: Weights, x: Float64) -> list[Float64]:
-    """Return the input and every layer's output."""
+    """Run the multilayer perceptron's forward pass, and return the input followed by every layer's output."""
     outputs = [x]
     for layer in range(0, len(weights), 2):
         linear = outputs[-1] @ weights[layer] + weights[layer + 1]

@@ -15,7 +15,7 @@ _MAX_SHORT_SHARE = 0.1  # Up to this share of the records, rows with too few cel
 
 
 def classify_row(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | None:
-    """Classify a sparse row as `EMPTY`, `HEADERS` or `NOTES`; None if it may be a record or a row of totals.
+    """Classify a mostly blank table row as `EMPTY`, `HEADERS` or `NOTES`; None if it may be a record or a total.
 
     Args:
         words: The row's cells, normalised by `heading`, so a line of dashes is empty.
@@ -45,17 +45,19 @@ class RecordShape:
         self._numbers = [
             position
             for position in range(self._width)
-            if sum(_is_numeric(row[position]) for row in rows if position < len(row)) * 2 > len(rows)
+            if sum(_looks_like_number_or_date(row[position]) for row in rows if position < len(row)) * 2 > len(rows)
         ]
 
     @property
     def has_numbers(self) -> bool:
-        """Whether a column has numbers or dates."""
+        """Whether at least one of the table's columns holds numbers or dates."""
         return bool(self._numbers)
 
     def is_like_record(self, cells: Sequence[object]) -> bool:
-        """Return whether a row has a record's number of cells, and numbers in at least half of its places for them."""
-        numbers = sum(_is_numeric(word_of(cells[position])) for position in self._numbers if position < len(cells))
+        """Return whether a row has enough cells for a record, and numbers in at least half of the numeric columns."""
+        numbers = sum(
+            _looks_like_number_or_date(word_of(cells[position])) for position in self._numbers if position < len(cells)
+        )
         return len(cells) >= self._shortest and numbers * 2 >= len(self._numbers)
 
     def count_joined_records(self, row: Sequence[object], separator: str) -> int:
@@ -65,7 +67,7 @@ class RecordShape:
         return count if count > 1 else 0
 
     def odd_widths(self, counts: Mapping[int, int]) -> tuple[list[int], list[int]]:
-        """Return the numbers of cells that suggest a separator too many, and those that suggest one too few.
+        """Return the row widths (in cells) that suggest an extra separator, and those that suggest a missing one.
 
         Programs may end every row with a separator, or omit the empty cells at the end of every row. Neither is odd.
 
@@ -79,5 +81,5 @@ class RecordShape:
         return [width for width in whole if width != usual], short if are_few or self._writes_empty_ends else []
 
 
-def _is_numeric(word: str) -> bool:
+def _looks_like_number_or_date(word: str) -> bool:
     return _NUMERIC.fullmatch(word) is not None and any(map(str.isdigit, word))

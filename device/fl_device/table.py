@@ -58,16 +58,17 @@ class Table:
     def __init__(
         self, path: Path, columns: list[dict[str, Any]], decimal: str | None = None, encoding: str | None = None
     ) -> None:
-        text, self.note = _text(path, encoding, str(columns))
+        text, self.note = _read_text_file(path, encoding, str(columns))
         try:
-            self._read(path, text, columns, decimal)
+            self._parse_records(path, text, columns, decimal)
         except DeviceError:
             finished, line_end, unfinished = text.rpartition("\n")
             if not line_end or not unfinished:
                 raise
-            self._read(path, finished, columns, decimal)  # The last line may still be being written.
+            self._parse_records(path, finished, columns, decimal)  # The last line may still be being written.
 
-    def _read(self, path: Path, text: str, columns: list[dict[str, Any]], decimal: str | None) -> None:
+    def _parse_records(self, path: Path, text: str, columns: list[dict[str, Any]], decimal: str | None) -> None:
+        """Parse a CSV text into numeric columns, keeping only the rows that are usable records."""
         records = _parse_table(path, text, columns)
         mark = _decimal_mark(records, columns, decimal)
         self._columns = columns
@@ -75,13 +76,19 @@ class Table:
         for column in columns:
             position, unit = records.places[column["name"]]
             cells = records.column(position)
-            read.append(_numbers(column, cells, unit, mark) if column["kind"] == "number" else _codes(column, cells))
+            read.append(
+                _parse_number_column(column, cells, unit, mark)
+                if column["kind"] == "number"
+                else _parse_category_column(column, cells)
+            )
         keep = _are_records(records, read, columns)
-        uneven = _uneven_rows(records, keep)
+        uneven = _uneven_rows_warning(records, keep)
         self._values: list[Float64] = []
         for column, values in zip(columns, read):
-            _refuse_misfits(records, column, values, keep)
-            self._values.append(_plausible(column, values, keep) if column["kind"] == "number" else values)
+            _reject_unparsable_cells(records, column, values, keep)
+            self._values.append(
+                _drop_implausible_numbers(column, values, keep) if column["kind"] == "number" else values
+            )
         for column, values in zip(columns, self._values):
             if column is columns[-1] or not (column["flagged"] or column["kind"] == "category"):
                 keep &= ~np.isnan(values)
@@ -101,15 +108,15 @@ class Table:
             if column["kind"] == "category":
                 parts += [values == level for level in range(column["levels"])]
                 continue
-            parts.append(np.where(missing, 0.0, _scaled(column, values)))
+            parts.append(np.where(missing, 0.0, _standardise_column(column, values)))
             if column["flagged"]:
                 parts.append(missing)
-        target, labels = self._columns[-1], _scaled(self._columns[-1], self._values[-1])
+        target, labels = self._columns[-1], _standardise_column(self._columns[-1], self._values[-1])
         inputs = np.stack(parts, axis=1).astype(np.float32)
         return inputs, labels if target["kind"] == "number" else labels.astype(np.int64)
 
     def counts(self) -> npt.NDArray[np.int32]:
-        """Return for each column how many values are missing, and how many fall into each of its cells or levels."""
+        """Return each column's histogram: its number of missing values, then its count in each bin or category."""
         parts: list[Any] = []
         for column, values in zip(self._columns, self._values):
             given = values[~np.isnan(values)].astype(np.int64)
@@ -122,7 +129,8 @@ class Table:
         return np.asarray(np.concatenate(parts), np.int32)
 
 
-def _scaled(column: dict[str, Any], values: Float64) -> Float64:
+def _standardise_column(column: dict[str, Any], values: Float64) -> Float64:
+    """Centre and scale a numeric column as the schema specifies; return other columns unchanged."""
     if column["kind"] != "number":
         return values
     return np.asarray((values / 10.0 ** column["decimals"] - float(column["center"])) / float(column["scale"]))
@@ -148,19 +156,22 @@ class _ParsedTable(NamedTuple):
     shape: RecordShape
 
     def column(self, position: int) -> list[str]:
+        """Return the cells of one column, from all data rows."""
         return [row[position] for row in self.rows]
 
     def row(self, index: int) -> list[str]:
+        """Return the cells of one data row."""
         return self.rows[index]
 
 
 def _parse_table(path: Path, text: str, columns: list[dict[str, Any]]) -> _ParsedTable:
+    """Split a text table into cells, choosing the separator and header row that name the most expected columns."""
     best: tuple[int, str, int, dict[str, list[tuple[int, Any]]]] = (0, ",", 0, {})
     for separator in (*_SEPARATORS, BLANKS):
-        for number, row in enumerate(_read(path, text, separator, _HEAD_ROWS)):
+        for number, row in enumerate(_split_into_rows(path, text, separator, _HEAD_ROWS)):
             named = _header_positions(row, columns)
             # Blanks also separate words, so they count only if the line has no other separator.
-            if len(named) > best[0] and not (separator == BLANKS and _is_separated(text, number)):
+            if len(named) > best[0] and not (separator == BLANKS and _line_has_separator(text, number)):
                 best = (len(named), separator, number, named)
     _, separator, number, named = best
     twice = [name for name, positions in named.items() if len(positions) > 1]
@@ -169,11 +180,11 @@ def _parse_table(path: Path, text: str, columns: list[dict[str, Any]]) -> _Parse
     lacking = [column["name"] for column in columns if column["name"] not in named]
     if lacking:
         raise DeviceError("FL-DATA-HEADER", f"{path.name} has no column for {', '.join(lacking)}")
-    rows = list(_read(path, text, separator))
+    rows = list(_split_into_rows(path, text, separator))
     width, first = len(rows[number]), number + 1
     places = {name: positions[0] for name, positions in named.items()}
     above = [rows[number]]
-    if first < len(rows) and (units := _units(rows[first], columns, places)):
+    if first < len(rows) and (units := _parse_units_row(rows[first], columns, places)):
         above.append(rows[first])
         places, first = {**places, **units}, first + 1
     shape = RecordShape(rows[number], rows[first : first + _HEAD_ROWS])
@@ -194,13 +205,13 @@ def _parse_table(path: Path, text: str, columns: list[dict[str, Any]]) -> _Parse
     return _ParsedTable(records, first + 1, places, above, [len(row) for row in rows[first:]], shape)
 
 
-def _is_separated(text: str, number: int) -> bool:
-    """Return whether something else than blanks separates the cells of a line."""
+def _line_has_separator(text: str, number: int) -> bool:
+    """Return whether a line of a text table contains a separator other than whitespace, such as a comma."""
     line = next(islice(StringIO(text, newline=""), number, None), "")
     return any(separator in line for separator in _SEPARATORS)
 
 
-def _text(path: Path, encoding: str | None, known: str) -> tuple[str, str | None]:
+def _read_text_file(path: Path, encoding: str | None, known: str) -> tuple[str, str | None]:
     """Return a file's text, and a warning if its encoding was guessed."""
     try:
         detected = encoding_of(path, known) if encoding is None else Encoding(encoding)
@@ -215,7 +226,8 @@ def _text(path: Path, encoding: str | None, known: str) -> tuple[str, str | None
         raise DeviceError("FL-DATA-FILE", f"{path} cannot be read: {error.strerror}") from error
 
 
-def _read(path: Path, text: str, separator: str, limit: int | None = None) -> Iterator[list[str]]:
+def _split_into_rows(path: Path, text: str, separator: str, limit: int | None = None) -> Iterator[list[str]]:
+    """Yield the cells of each row of a CSV text, split at the given separator."""
     lines: Iterable[str] = islice(StringIO(text, newline=""), limit)
     if separator == BLANKS:
         lines = map(blanks_to_separator, lines)
@@ -236,8 +248,8 @@ def _header_positions(row: list[str], columns: list[dict[str, Any]]) -> dict[str
     return named
 
 
-def _units(row: list[str], columns: list[dict[str, Any]], places: Places) -> Places | None:
-    """Return the columns' positions with the units from the row below the header; None if it has no units."""
+def _parse_units_row(row: list[str], columns: list[dict[str, Any]], places: Places) -> Places | None:
+    """Return each column's position with its unit from the row below the header; None if that row has no units."""
     units: Places = {}
     for column in columns:
         position, _ = places[column["name"]]
@@ -252,7 +264,7 @@ def _units(row: list[str], columns: list[dict[str, Any]], places: Places) -> Pla
 
 
 def _are_records(found: _ParsedTable, read: list[Float64], columns: list[dict[str, Any]]) -> npt.NDArray[np.bool_]:
-    """Return which rows are records, and not totals, notes, empty or the header again."""
+    """Return a Boolean mask of the table rows that are records, not totals, notes, blanks or repeated headers."""
     is_sparse = np.sum([~np.isfinite(values) for values in read], axis=0) * 2 >= len(read)
     keep = np.ones(len(found.rows), np.bool_)
     above = [[heading(cell) for cell in row] for row in found.above]
@@ -272,10 +284,11 @@ def _are_records(found: _ParsedTable, read: list[Float64], columns: list[dict[st
 
 
 def _is_number(word: str) -> bool:
+    """Return whether a cell's text is a plain number, with a decimal point or comma."""
     return _PLAIN.fullmatch(minus_first(word).replace(",", ".")) is not None
 
 
-def _uneven_rows(found: _ParsedTable, keep: npt.NDArray[np.bool_]) -> str | None:
+def _uneven_rows_warning(found: _ParsedTable, keep: npt.NDArray[np.bool_]) -> str | None:
     """Return a warning about records that have another number of cells than the rest; None if there are none."""
     widths = {found.first + index: found.widths[index] for index in np.flatnonzero(keep).tolist()}
     odd = [width for some in found.shape.odd_widths(Counter(widths.values())) for width in some]
@@ -283,7 +296,10 @@ def _uneven_rows(found: _ParsedTable, keep: npt.NDArray[np.bool_]) -> str | None
     return None if row is None else f"row {row} has another number of cells than most: check that none has moved"
 
 
-def _refuse_misfits(found: _ParsedTable, column: dict[str, Any], values: Float64, keep: npt.NDArray[np.bool_]) -> None:
+def _reject_unparsable_cells(
+    found: _ParsedTable, column: dict[str, Any], values: Float64, keep: npt.NDArray[np.bool_]
+) -> None:
+    """Raise `DeviceError` for the first record whose cell is not a number, or not a category of the schema."""
     misfits = np.flatnonzero(keep & np.isinf(values))
     if len(misfits):
         what = "is not a number" if column["kind"] == "number" else "has a word that the schema does not know"
@@ -302,7 +318,7 @@ def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: s
         marked = [cell for row in found.rows if _MARKED.fullmatch(cell := row[position].strip())]
         if any(not _GROUPED.fullmatch(cell) for cell in marked):
             marks |= {"," if "," in cell else "." for cell in marked if not _GROUPED.fullmatch(cell)}
-        elif any(_is_in_range(column, _steps(column, re.sub("[.,]", "", cell), unit)) for cell in marked):
+        elif any(_is_in_range(column, _to_fixed_point(column, re.sub("[.,]", "", cell), unit)) for cell in marked):
             message = f"{column['name']}: is the decimal mark a point or a comma? Both are plausible"
             raise DeviceError("FL-DATA-AMBIGUOUS", message)
         else:
@@ -310,18 +326,18 @@ def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: s
     return "," if marks == {","} else "."
 
 
-def _numbers(column: dict[str, Any], cells: list[str], unit: Any, mark: str) -> Float64:
-    """Parse cells as whole multiples of the schema's last decimal, with NaN for a missing value."""
+def _parse_number_column(column: dict[str, Any], cells: list[str], unit: Any, mark: str) -> Float64:
+    """Parse cells as numbers, scaled by 10^decimals of the column and rounded; NaN for a missing value."""
     known: dict[str, float] = {}
     steps = np.empty(len(cells))
     for index, cell in enumerate(cells):
         if cell not in known:
-            known[cell] = _number(column, folded(cell).replace(mark, "."), unit)
+            known[cell] = _parse_number_cell(column, folded(cell).replace(mark, "."), unit)
         steps[index] = known[cell]
     return steps
 
 
-def _plausible(column: dict[str, Any], steps: Float64, keep: npt.NDArray[np.bool_]) -> Float64:
+def _drop_implausible_numbers(column: dict[str, Any], steps: Float64, keep: npt.NDArray[np.bool_]) -> Float64:
     """Replace numbers outside the schema's range with NaN, and raise an error if there are too many."""
     given = keep & np.isfinite(steps)
     outside = given & ((steps < column["low"]) | (steps > column["high"]))
@@ -333,41 +349,44 @@ def _plausible(column: dict[str, Any], steps: Float64, keep: npt.NDArray[np.bool
     return np.where(outside, np.nan, steps)
 
 
-def _number(column: dict[str, Any], word: str, unit: Any) -> float:
+def _parse_number_cell(column: dict[str, Any], word: str, unit: Any) -> float:
+    """Parse a cell as a number scaled by 10^decimals; NaN if it is missing, infinity if it is not a number."""
     if not word or word in column["missing"]:
         return np.nan
     if column["low"] < 0:  # If a column cannot be negative, "(12)" or "12-" may mean something else.
         word = minus_first(word)
     if not _PLAIN.fullmatch(word):
         return _MISFIT
-    steps = _steps(column, word, unit)
+    steps = _to_fixed_point(column, word, unit)
     same = any(_PLAIN.fullmatch(code) and float(code) == float(word) for code in column["missing"])
     return np.nan if same and not _is_in_range(column, steps) else float(steps)
 
 
-def _steps(column: dict[str, Any], word: str, unit: Any) -> int:
-    """Return a number in steps of the schema's last decimal: exact, halves to even."""
+def _to_fixed_point(column: dict[str, Any], word: str, unit: Any) -> int:
+    """Convert a number's text to the schema's unit, and to an integer scaled by 10^decimals (halves to even)."""
     zero, factor = map(Fraction, unit)
     steps: int = round((Fraction(word) - zero) * factor * 10 ** column["decimals"])
     return steps
 
 
 def _is_in_range(column: dict[str, Any], steps: int) -> bool:
+    """Return whether a fixed-point value lies within the column's lower and upper bounds."""
     return bool(column["low"] <= steps <= column["high"])
 
 
-def _codes(column: dict[str, Any], cells: list[str]) -> Float64:
-    """Return the code of each cell's level, with NaN for a missing value."""
+def _parse_category_column(column: dict[str, Any], cells: list[str]) -> Float64:
+    """Return the numeric code of each cell's category, with NaN for a missing value."""
     known: dict[str, float] = {}
     codes = np.empty(len(cells))
     for index, cell in enumerate(cells):
         if cell not in known:
-            known[cell] = _code(column, folded(cell))
+            known[cell] = _parse_category_cell(column, folded(cell))
         codes[index] = known[cell]
     return codes
 
 
-def _code(column: dict[str, Any], word: str) -> float:
+def _parse_category_cell(column: dict[str, Any], word: str) -> float:
+    """Return the numeric code of a cell's category; NaN if it is missing, infinity if it is unknown."""
     if not word:
         return np.nan
     for spelled in (word, without_zeros(word), word.rstrip(".")):

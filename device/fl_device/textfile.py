@@ -109,7 +109,7 @@ def encoding_of(path: Path, known: str = "") -> Encoding | None:
             return None
         file.seek(0)
         others = _non_utf8_sample(file)
-    script = _other_script(others, known)
+    script = _guess_non_latin_encoding(others, known)
     if script is not None:
         return Encoding(script, guess=script)
     guess = _guess_code_page(others, known, ends_as_on_mac=b"\r" in text and b"\n" not in text) if others else None
@@ -138,7 +138,7 @@ def blanks_to_separator(line: str) -> str:
 
 
 def _first_text(file: BinaryIO) -> bytes:
-    """Return what a program wrote first, without the zero bytes that a power cut left."""
+    """Return a sample of a file's first text bytes, skipping the runs of zero bytes that a power cut leaves."""
     while chunk := file.read(_CHUNK):
         if text := max(_ZERO_RUN.split(chunk), key=len):
             return text[:_SNIFF_BYTES]
@@ -158,7 +158,7 @@ def _non_utf8_sample(file: BinaryIO) -> bytes:
     return b""
 
 
-def _other_script(text: bytes, known: str) -> str | None:
+def _guess_non_latin_encoding(text: bytes, known: str) -> str | None:
     """Return the encoding of a text that is not in Latin letters; None if it seems to be in Latin letters."""
     if len(text) > _SAMPLE:
         text = text[: text.rfind(b"\n", 0, _SAMPLE) + 1]
@@ -175,7 +175,9 @@ def _other_script(text: bytes, known: str) -> str | None:
             foreign = set(_FOREIGN.findall(text.decode(page)))
         except UnicodeDecodeError:
             continue
-        share = _common_share("".join(foreign), page) if page in _DOUBLE_BYTE else _frequency(foreign, page)
+        share = (
+            _common_share("".join(foreign), page) if page in _DOUBLE_BYTE else _letter_frequency_score(foreign, page)
+        )
         hits = len(wanted.intersection(_LETTERS.findall(" ".join(foreign).casefold())))
         if hits or (not is_latin and share >= (0.9 if page in _DOUBLE_BYTE else 0.5)):
             scores[page] = hits, share
@@ -183,13 +185,13 @@ def _other_script(text: bytes, known: str) -> str | None:
 
 
 def _common_share(characters: str, page: str) -> float:
-    """Return the share of characters that are common in an encoding of East Asia."""
+    """Return the fraction of characters that are frequently used ones in an East Asian double-byte encoding."""
     common = re.compile(_DOUBLE_BYTE[page][1], re.DOTALL)
     return sum(bool(common.fullmatch(each.encode(page, "replace"))) for each in characters) / max(1, len(characters))
 
 
-def _frequency(words: set[str], page: str) -> float:
-    """Return how frequent the letters of some words are in an alphabet, from 0 to 1. Odd capitals count against it."""
+def _letter_frequency_score(words: set[str], page: str) -> float:
+    """Score from 0 to 1 how typical the words' letters are of a code page's alphabet; odd capitals lower it."""
     letters, total = _ALPHABETS[page][1], 0.0
     for word in words:
         weight = 1 if word[1:] == word[1:].lower() else 0.8 if word.isupper() else 0.3
@@ -198,18 +200,18 @@ def _frequency(words: set[str], page: str) -> float:
 
 
 def _guess_code_page(text: bytes, known: str, *, ends_as_on_mac: bool) -> str:
-    """Return the code page that gives the most known words, or else the fewest odd ones."""
+    """Guess a text's code page: the one that decodes to the most known words, or else the fewest garbled ones."""
     words = {match[0] for match in islice(_WORD.finditer(text), _MAX_WORDS)}
     wanted = {word for word in _LETTERS.findall(known.casefold()) if not word.isascii()}
     hits = {page: sum(word.decode(page, "replace").casefold() in wanted for word in words) for page in _PAGES}
     if any(hits.values()):
         return max(hits, key=hits.__getitem__)
     pages = sorted(CODE_PAGES, key=lambda page: page != "mac_roman") if ends_as_on_mac else list(CODE_PAGES)
-    return min(pages, key=lambda page: sum(_is_odd(word.decode(page, "replace")) for word in words))
+    return min(pages, key=lambda page: sum(_looks_garbled(word.decode(page, "replace")) for word in words))
 
 
-def _is_odd(word: str) -> bool:
-    """Return whether a word has a sign within it, or a capital behind a small letter, as Kšln and SŸd have."""
+def _looks_garbled(word: str) -> bool:
+    """Return whether a word seems wrongly decoded: it has a symbol inside, or a capital after a small letter."""
     parts = [part for part in _INNER_PUNCTUATION.split(word.strip(_EDGE_PUNCTUATION)) if part]
     return not all(
         part.isalpha() and _NO_LETTER not in part and (part.isupper() or part[1:] == part[1:].lower()) for part in parts

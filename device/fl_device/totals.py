@@ -35,14 +35,14 @@ class Rows(Protocol):
     """A chunk of a table's rows, all of the same width."""
 
     def column(self, position: int) -> Sequence[object]:
-        """Return the cells at this position of each row."""
+        """Return the cells of one column, from all rows of this chunk of the table."""
 
     def row(self, index: int) -> Row:
-        """Return one row."""
+        """Return the cells of one row of this chunk of the table."""
 
 
 def begins_totals(word: str) -> bool:
-    """Return whether a cell, as `heading` writes it, begins with a word for totals."""
+    """Return whether a cell's normalised text begins with a word that marks a row of totals, such as "total"."""
     return word.partition(" ")[0] in TOTALS
 
 
@@ -74,7 +74,7 @@ class Totals:
     def among(
         self, rows: Rows, count: int, sparse: Mapping[int, Sequence[str]], later: Callable[[], Iterable[Row]] = tuple
     ) -> set[int]:
-        """Return the indices of the rows of totals.
+        """Return the indices of the rows in a chunk of a table that hold totals instead of records.
 
         Args:
             rows: The next rows of the table.
@@ -82,30 +82,30 @@ class Totals:
             sparse: By index, the rows of which half is empty or does not fit, as `heading` writes their cells.
             later: Returns the rows after these.
         """
-        totals = self._plausible(rows, count, later)
-        totals |= self._sparse(rows, count, sparse, totals, later)
+        totals = self._totals_by_label_alone(rows, count, later)
+        totals |= self._totals_among_sparse_rows(rows, count, sparse, totals, later)
         self._above = rows.row(count - 1)
         return totals
 
     def texts_of(self, cells: Sequence[object]) -> set[str]:
-        """Return the different cells that may be labels."""
+        """Return a column's distinct text cells, which are the candidates for labels such as "Total"."""
         return {cell for cell in cells if isinstance(cell, str)}
 
     def is_filled(self, cells: Sequence[object]) -> bool:
         """Return whether no cell is empty."""
         return all(cells)
 
-    def _plausible(self, rows: Rows, count: int, later: Callable[[], Iterable[Row]]) -> set[int]:
-        """Return the rows of totals that are recognised whatever their numbers are."""
+    def _totals_by_label_alone(self, rows: Rows, count: int, later: Callable[[], Iterable[Row]]) -> set[int]:
+        """Return the indices of the rows that their text cells mark as totals, whatever their numbers are."""
         totals: set[int] = set()
         for position in {0, *self._texts[:_LAST_ROWS]}:
             others = [other for other in self._texts if other != position]
             cells = rows.column(position)
             if others and self.is_filled(rows.column(others[0])):
                 if position in self._texts and not self._above:
-                    self._values.update(map(heading, self._labels(cells)))
+                    self._values.update(map(heading, self._texts_with_totals_word(cells)))
                 continue
-            labels = self._labels(cells)
+            labels = self._texts_with_totals_word(cells)
             places: dict[str, list[int]] = {}
             for index, cell in enumerate(cells) if labels else ():
                 if isinstance(cell, str) and cell in labels:
@@ -114,18 +114,24 @@ class Totals:
                 word = heading(label)
                 is_bare = all(not word_of(rows.row(index)[other]) for index in indices for other in others)
                 is_only_text = not others and position in self._texts
-                is_bare_word = word in _UNAMBIGUOUS_WORDS and (not is_only_text or self._is_last(indices, count, later))
-                is_label = (
-                    word in _CERTAIN or is_bare_word or all(self._follows(word, rows, at, position) for at in indices)
+                is_bare_word = word in _UNAMBIGUOUS_WORDS and (
+                    not is_only_text or self._occurs_once_near_end(indices, count, later)
                 )
-                is_value = word in self._values or (not others and _is_operation(word, cells, indices, is_only_text))
+                is_label = (
+                    word in _CERTAIN
+                    or is_bare_word
+                    or all(self._is_subtotal_of_row_above(word, rows, at, position) for at in indices)
+                )
+                is_value = word in self._values or (
+                    not others and _is_total_a_data_value(word, cells, indices, is_only_text)
+                )
                 if is_bare and is_label and not is_value:
                     totals.update(indices)
                 else:
                     self._values.add(word)
         return totals
 
-    def _sparse(
+    def _totals_among_sparse_rows(
         self,
         rows: Rows,
         count: int,
@@ -133,7 +139,7 @@ class Totals:
         known: set[int],
         later: Callable[[], Iterable[Row]],
     ) -> set[int]:
-        """Return the rows of totals among the sparse ones. `known` are those that were found already."""
+        """Return the indices of further rows of totals among the mostly blank rows, apart from those in `known`."""
         candidates = (
             (index, self._label_of(words, rows, index)) for index, words in sparse.items() if index not in known
         )
@@ -141,20 +147,20 @@ class Totals:
         for position in {position for position, _ in {*labels.values()} - self._in_records}:
             cells = enumerate(rows.column(position))
             whole = [cell for index, cell in cells if index not in sparse and index not in known]
-            self._in_records.update((position, heading(text)) for text in self._labels(whole))
+            self._in_records.update((position, heading(text)) for text in self._texts_with_totals_word(whole))
         labels = {index: label for index, label in labels.items() if label not in self._in_records}
 
         def is_name(index: int) -> bool:
             """Return whether "Max" is among records, and neither beside another summary nor at the end."""
             label = position, word = labels[index]
-            if word not in _NAMES or position not in self._texts or self._is_last([index], count, later):
+            if word not in _NAMES or position not in self._texts or self._occurs_once_near_end([index], count, later):
                 return False
             return all(other not in known and labels.get(other, label) == label for other in (index - 1, index + 1))
 
         return {index for index in labels if not is_name(index)}
 
     def _label_of(self, words: Sequence[str], rows: Rows, index: int) -> tuple[int, str] | None:
-        """Return the position and text of a sparse row's label; None if it has none, or has a record's other texts."""
+        """Return the position and text of a mostly blank row's totals label; None if the row looks like a record."""
         filled = [(position, word) for position, word in enumerate(words) if word]
         if filled and (filled[0][1] in _UNAMBIGUOUS_WORDS or filled[0][1] in _CERTAIN):
             return filled[0]
@@ -165,29 +171,29 @@ class Totals:
                 return (position, word) if all(map(self._is_number, others)) else None
         return None
 
-    def _is_last(self, indices: Sequence[int], count: int, later: Callable[[], Iterable[Row]]) -> bool:
+    def _occurs_once_near_end(self, indices: Sequence[int], count: int, later: Callable[[], Iterable[Row]]) -> bool:
         """Return whether a label occurs once, in one of the last rows of the whole table."""
         room = _LAST_ROWS - (count - indices[0])  # for rows after this stretch
         if len(indices) > 1 or room < 0 or (indices[0] < 2 and not self._above):
             return False
         return next(islice((row for row in later() if any(map(word_of, row))), room, None), None) is None
 
-    def _follows(self, label: str, rows: Rows, index: int, position: int) -> bool:
-        """Return whether a label is the value above it and a word such as "Average", as a spreadsheet writes it."""
+    def _is_subtotal_of_row_above(self, label: str, rows: Rows, index: int, position: int) -> bool:
+        """Return whether a label is the cell above it plus a word such as "Average", as in spreadsheet subtotals."""
         above = rows.row(index - 1) if index else self._above
         value = heading(word_of(above[position])) if above else ""
         return bool(value) and any(label in (f"{value} {word}", f"{word} {value}") for word in _WORDS)
 
-    def _labels(self, cells: Sequence[object]) -> set[str]:
-        """Return the texts that contain a word for totals. Most columns have none, which one search shows."""
+    def _texts_with_totals_word(self, cells: Sequence[object]) -> set[str]:
+        """Return a column's texts that contain a word such as "total". One search rules out most columns."""
         texts = self.texts_of(cells)
         joined = "\n".join(texts).lower()
         hints = [hint for hint in _HINTS if hint in joined]
         return {text for text in texts if any(hint in text.lower() for hint in hints)} if hints else set()
 
 
-def _is_operation(word: str, cells: Sequence[object], indices: Sequence[int], is_text: bool) -> bool:
-    """Return whether "total" or "subtotal" is a value, as of a resection, because it does not close a group of rows.
+def _is_total_a_data_value(word: str, cells: Sequence[object], indices: Sequence[int], is_text: bool) -> bool:
+    """Return whether "total" or "subtotal" is a data value (as in "total resection"), not a summary row's label.
 
     It then occurs twice in succession, or the text above it comes again below it.
     """

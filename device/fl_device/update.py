@@ -15,7 +15,9 @@ from fl_device.errors import DeviceError
 
 
 def train(work: dict[str, Any], model: bytes, x: npt.NDArray[Any], y: npt.NDArray[Any], device: str) -> bytes:
-    """Return initial minus final weights as int32, little-endian, all tensors in the model's order.
+    """Train the model on a device's examples; return the quantised update, initial minus final weights, as bytes.
+
+    The values are little-endian int32, with all tensors in the model's order.
 
     The result is deterministic, so a device that trains again after a restart reveals nothing new.
 

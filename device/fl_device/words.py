@@ -29,7 +29,7 @@ def heading(text: str) -> str:
 
 
 def word_of(cell: object) -> str:
-    """Return the folded word that a cell of any type stands for; "" where it is empty."""
+    """Convert a table cell of any type to normalised, case-folded text; "" if the cell is empty."""
     if isinstance(cell, str):
         return folded(cell)
     if cell is None or cell != cell:  # noqa: PLR0124 - not a number
@@ -46,6 +46,6 @@ def without_zeros(word: str) -> str:
 
 
 def minus_first(word: str) -> str:
-    """Return -12.50 for (12.50) and 12.50-, as bookkeepers and SAP write it."""
+    """Rewrite an accountant's negative number, "(12.50)" or "12.50-", as "-12.50"; leave other text unchanged."""
     match = _NEGATIVE.fullmatch(word)
     return f"-{match[1] or match[2]}" if match else word

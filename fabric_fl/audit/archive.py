@@ -63,7 +63,7 @@ class Archive:
     findings: tuple[Finding, ...]
 
     def content(self, name: str) -> bytes:
-        """Read a whole member; a blob can be large.
+        """Read one file of the archive into memory, completely. A blob can be large.
 
         Raises:
             KeyError: There is no member of that name.
@@ -74,7 +74,7 @@ class Archive:
             return file.read(member.size)
 
     def extract(self, name: str, target: Path) -> None:
-        """Copy a member into a file.
+        """Copy one file of the archive to the path `target`.
 
         Raises:
             KeyError: There is no member of that name.
@@ -83,7 +83,7 @@ class Archive:
         member = self.members[name]
         with self.path.open("rb") as file, target.open("wb") as copy:
             file.seek(member.offset)
-            for chunk in _chunks(file, member.size):
+            for chunk in _read_in_chunks(file, member.size):
                 copy.write(chunk)
 
     def names(self, folder: str) -> list[str]:
@@ -92,7 +92,7 @@ class Archive:
 
 
 def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path]) -> None:
-    """Write an archive; equal contents give equal bytes.
+    """Write an audit export as a tar archive with a manifest of digests; equal contents give equal bytes.
 
     Args:
         path: File to write. An existing file is replaced.
@@ -117,38 +117,41 @@ def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path
             remedy="This channel has too many blocks to be exported. Audit it with `fabric-fl audit TASK`.",
         )
     with path.open("wb") as target:
-        _add(target, MANIFEST, manifest)
-        _add(target, SUM, _checksum_line(manifest))
+        _write_tar_member(target, MANIFEST, manifest)
+        _write_tar_member(target, SUM, _checksum_line(manifest))
         for name, content in files.items():
-            _add(target, name, content)
+            _write_tar_member(target, name, content)
         target.write(END)
 
 
 def read(path: Path) -> Archive:
-    """Read an archive and check every byte of its form, and every member against the manifest."""
+    """Read an audit export's tar archive, checking its exact layout and each member's digest in the manifest."""
     with path.open("rb") as file:
-        return _read(path, file)
+        return _read_and_check_archive(path, file)
 
 
-def _read(path: Path, file: BinaryIO) -> Archive:
+def _read_and_check_archive(path: Path, file: BinaryIO) -> Archive:
+    """Parse an open export archive's manifest, checksum and members, with a finding for each altered part."""
     size = _read_header_size(file, MANIFEST)
     if size is None or size > _MAX_MANIFEST_BYTES:
-        return _broken(path, f"the header of {MANIFEST}", 0)
+        return _unreadable_archive(path, f"the header of {MANIFEST}", 0)
     manifest = file.read(size)
     if len(manifest) != size or file.read(-size % BLOCK).strip(b"\0"):
-        return _broken(path, f"the padding after {MANIFEST}", BLOCK + size)
+        return _unreadable_archive(path, f"the padding after {MANIFEST}", BLOCK + size)
     start = file.tell()
     if _read_header_size(file, SUM) != len(_checksum_line(b"")):
-        return _broken(path, f"the header of {SUM}", start)
+        return _unreadable_archive(path, f"the header of {SUM}", start)
     if file.read(len(_checksum_line(b""))) != _checksum_line(manifest):
-        return _broken(path, f"{MANIFEST}, or its digest that follows it from byte {start + BLOCK} on,", BLOCK)
+        return _unreadable_archive(
+            path, f"{MANIFEST}, or its digest that follows it from byte {start + BLOCK} on,", BLOCK
+        )
     if file.read(-len(_checksum_line(b"")) % BLOCK).strip(b"\0"):
-        return _broken(path, f"the padding after {SUM}", start + BLOCK + len(_checksum_line(b"")))
+        return _unreadable_archive(path, f"the padding after {SUM}", start + BLOCK + len(_checksum_line(b"")))
     try:
         about = json.loads(manifest)
         listed = _parse_file_list(about.pop("files"))
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        return _broken(path, f"{MANIFEST}, which is not a manifest,", BLOCK)
+        return _unreadable_archive(path, f"{MANIFEST}, which is not a manifest,", BLOCK)
     return _read_members(path, file, about, listed)
 
 
@@ -164,7 +167,7 @@ def _parse_file_list(files: Any) -> list[Member]:
     for file in files:
         if {name: type(value) for name, value in file.items()} != {"name": str, "size": int, "sha256": str}:
             raise ValueError(f"{file} describes no file")
-        _header(file["name"], file["size"])
+        _canonical_tar_header(file["name"], file["size"])
         if file["size"] > _MAX_MEMBER_BYTES and not file["name"].startswith(_STREAMED):
             raise ValueError(f"{file} is too large for a file of its kind")
         members.append(Member(file["name"], 0, file["size"], file["sha256"]))
@@ -174,68 +177,72 @@ def _parse_file_list(files: Any) -> list[Member]:
 
 
 def _read_members(path: Path, file: BinaryIO, about: Mapping[str, Any], listed: list[Member]) -> Archive:
+    """Read the archive members that the manifest lists, with a finding for each altered header or content."""
     findings, members = [], {}
     for entry in listed:
         start = file.tell()
-        if file.read(BLOCK) != _header(entry.name, entry.size):
-            findings.append(_finding(f"the header of {entry.name}", start))
+        if file.read(BLOCK) != _canonical_tar_header(entry.name, entry.size):
+            findings.append(_altered_part_finding(f"the header of {entry.name}", start))
         member = Member(entry.name, start + BLOCK, entry.size, entry.sha256)
         digest = hashlib.sha256()
-        for chunk in _chunks(file, entry.size):
+        for chunk in _read_in_chunks(file, entry.size):
             digest.update(chunk)
         if digest.hexdigest() != entry.sha256:
             last = member.offset + entry.size - 1
-            findings.append(_finding(f"{entry.name}, which ends at byte {last}", member.offset))
+            findings.append(_altered_part_finding(f"{entry.name}, which ends at byte {last}", member.offset))
         else:
             members[entry.name] = member
         if file.read(-entry.size % BLOCK) != bytes(-entry.size % BLOCK):
-            findings.append(_finding(f"the padding after {entry.name}", member.offset + entry.size))
+            findings.append(_altered_part_finding(f"the padding after {entry.name}", member.offset + entry.size))
     end = file.tell()
     if file.read(len(END) + 1) != END:
-        findings.append(_finding("the archive's end", end))
+        findings.append(_altered_part_finding("the archive's end", end))
     return Archive(path, about, members, tuple(findings))
 
 
-def _broken(path: Path, part: str, offset: int) -> Archive:
-    return Archive(path, {}, {}, (_finding(part, offset),))
+def _unreadable_archive(path: Path, part: str, offset: int) -> Archive:
+    """Return an empty `Archive` whose one finding says which part of the file was altered."""
+    return Archive(path, {}, {}, (_altered_part_finding(part, offset),))
 
 
-def _finding(part: str, offset: int) -> Finding:
+def _altered_part_finding(part: str, offset: int) -> Finding:
+    """Return the audit finding that a part of an export file was changed, with its byte offset."""
     return Finding("file", None, f"{part} has been changed", f"byte {offset}")
 
 
 def _read_header_size(file: BinaryIO, name: str) -> int | None:
-    """Read a header; return the size that it states, None if it is not the one header for that name and size."""
+    """Read a tar header and return the size that it states; None unless it is the canonical header for `name`."""
     header = file.read(BLOCK)
     try:
         size = tarfile.TarInfo.frombuf(header, "ascii", "strict").size
     except (tarfile.HeaderError, UnicodeDecodeError):
         return None
-    return size if size >= 0 and header == _header(name, size) else None
+    return size if size >= 0 and header == _canonical_tar_header(name, size) else None
 
 
-def _header(name: str, size: int) -> bytes:
+def _canonical_tar_header(name: str, size: int) -> bytes:
     member = tarfile.TarInfo(name)
     member.size = size
     return member.tobuf(tarfile.USTAR_FORMAT, "ascii", "strict")
 
 
-def _add(target: BinaryIO, name: str, content: bytes | Path) -> None:
+def _write_tar_member(target: BinaryIO, name: str, content: bytes | Path) -> None:
     size = len(content) if isinstance(content, bytes) else content.stat().st_size
-    target.write(_header(name, size))
+    target.write(_canonical_tar_header(name, size))
     with _open_content(content) as source:
-        for chunk in _chunks(source, size):
+        for chunk in _read_in_chunks(source, size):
             target.write(chunk)
     target.write(bytes(-size % BLOCK))
 
 
 def _open_content(content: bytes | Path) -> BinaryIO:
+    """Open a path or a bytes object as a binary stream."""
     if isinstance(content, Path):
         return content.open("rb")
     return io.BytesIO(content)
 
 
-def _chunks(source: BinaryIO, size: int) -> Iterator[bytes]:
+def _read_in_chunks(source: BinaryIO, size: int) -> Iterator[bytes]:
     while size > 0:
         chunk = source.read(min(size, _CHUNK))
         if not chunk:
@@ -245,5 +252,5 @@ def _chunks(source: BinaryIO, size: int) -> Iterator[bytes]:
 
 
 def _checksum_line(manifest: bytes) -> bytes:
-    """Return what `sha256sum --check` reads."""
+    """Return the line with the manifest's SHA-256 digest, in the format that `sha256sum --check` reads."""
     return f"{hashlib.sha256(manifest).hexdigest()}  {MANIFEST}\n".encode()

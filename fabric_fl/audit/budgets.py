@@ -21,14 +21,14 @@ def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
     """
     if task.privacy is None:
         return
-    before = _budgets(ledger, task)
+    before = _trainer_privacy_budgets(ledger, task)
     costs: dict[str, tuple[int, ...]] = {}
     for noisy in ledger.tasks():
         if noisy.purpose == task.purpose and noisy.privacy is not None:
             require_understood(noisy, f"the privacy budgets for {task.purpose} cannot be checked")
             for trainer, times in _charge_counts(ledger, noisy).items():
                 costs[trainer] = privacy_accountant.compose(costs.get(trainer, _NOTHING_SPENT), noisy.cost, times)
-    for trainer, budget in _budgets(ledger, task).items():
+    for trainer, budget in _trainer_privacy_budgets(ledger, task).items():
         recalled = budget.recalled or _NOTHING_SPENT  # what a ledger that was restored from a backup had forgotten
         expected = privacy_accountant.compose(costs.get(trainer, _NOTHING_SPENT), recalled)
         if budget.spent != expected and budget == before.get(trainer):  # another task may have charged it meanwhile
@@ -36,13 +36,13 @@ def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
             yield Finding("budget", trainer, f"its privacy budget for {task.purpose} {differs}")
 
 
-def _budgets(ledger: FLLedger, task: Task) -> dict[str, Budget]:
+def _trainer_privacy_budgets(ledger: FLLedger, task: Task) -> dict[str, Budget]:
     budgets = {budget.participant: budget for budget in ledger.records(Budget) if budget.purpose == task.purpose}
     return {trainer: budgets[trainer] for trainer in task.trainers if trainer in budgets}
 
 
 def _charge_counts(ledger: FLLedger, task: Task) -> dict[str, int]:
-    """Return each trainer's number of charges: one per model that it sent an update for, plus repeated charges."""
+    """Count each trainer's privacy budget charges: one for each model that it trained for, plus repeated ones."""
     made = {round_.number: round_.j for round_ in ledger.rounds(task.id)}
     models: dict[str, set[int]] = {}
     for update in ledger.records(Update, {"task": task.id}):
@@ -51,7 +51,7 @@ def _charge_counts(ledger: FLLedger, task: Task) -> dict[str, int]:
 
 
 def _repeated_charges(ledger: FLLedger, task: Task, trainer: str) -> int:
-    """Return how often a trainer was charged again for a lost update. Without key history, this is at most 1."""
+    """Count a trainer's extra privacy budget charges for lost updates. Without key history, this is at most 1."""
     try:
         versions = [version.record or {} for version in ledger.history(Charge.key_of(task.id, trainer))]
     except (LedgerRefused, EvaluateError):

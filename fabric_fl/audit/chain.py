@@ -84,10 +84,12 @@ class Chain:
         self._last_config = 0
 
     def close(self) -> None:
+        """Close the ledger database that was rebuilt from the blocks."""
         self.ledger.close()
 
     @property
     def tip(self) -> bytes:
+        """The hash of the last block added so far."""
         return self.ledger.tip_hash
 
     def add(self, number: int, data: bytes) -> list[Finding]:
@@ -98,9 +100,9 @@ class Chain:
         """
         where = f"block {number}"
         try:
-            block = _read(data)
-            findings = self._configure(block) if number == 0 else list(self._check_metadata(block, where))
-            findings += self._commit(block, where)
+            block = _parse_block(data)
+            findings = self._apply_config_block(block) if number == 0 else list(self._check_metadata(block, where))
+            findings += self._revalidate_and_commit(block, where)
         except ConfigUpdateRefused as error:
             raise ChainBroken(Finding("configuration", None, str(error), where)) from error
         except (MalformedMessage, InvalidChannelConfig, InvalidBlock) as error:
@@ -108,7 +110,8 @@ class Chain:
         self.transactions += len(block.data.data)
         return findings
 
-    def _configure(self, block: common_pb2.Block) -> list[Finding]:
+    def _apply_config_block(self, block: common_pb2.Block) -> list[Finding]:
+        """Adopt a block's channel configuration and root certificates; return a finding if it is another channel's."""
         self.config = ChannelConfig.from_block(block)
         self._signatures = SignatureCache(self.config.msps)
         self._validator = TxValidator(self.config, self.ledger, self._signatures, trust_peers=True)
@@ -120,7 +123,8 @@ class Chain:
             return [Finding("chain", None, f"the blocks are of channel {self.config.channel_id}", "block 0")]
         return []
 
-    def _commit(self, block: common_pb2.Block, where: str) -> Iterator[Finding]:
+    def _revalidate_and_commit(self, block: common_pb2.Block, where: str) -> Iterator[Finding]:
+        """Validate a block's transactions again, commit it, and yield findings if the recorded outcome differs."""
         recorded, recorded_hash = bytes(block.metadata.metadata[TRANSACTIONS_FILTER]), _commit_hash(block)
         again = common_pb2.Block()
         again.CopyFrom(block)
@@ -140,14 +144,14 @@ class Chain:
             if index >= len(recorded) or recorded[index] != status.code:
                 was = _NAMES.Name(recorded[index]) if index < len(recorded) else "nothing"
                 message = f"recorded as {was}, and is {_NAMES.Name(status.code)}"
-                yield Finding("flags", _creator(block.data.data[index]), message, place)
+                yield Finding("flags", _creator_msp_id(block.data.data[index]), message, place)
         yield from (finding for index, finding in findings if statuses[index].code == VALID)
         if len(recorded) != len(statuses):
             yield Finding("flags", None, f"{len(recorded)} flags for {len(statuses)} transactions", where)
         if recorded_hash != _commit_hash(again):
             yield Finding("state", None, "the commit hash is not that of the block's flags and writes", where)
         if configuration:
-            self._configure(block)
+            self._apply_config_block(block)
 
     def _validation_codes(self, block: common_pb2.Block, recorded: bytes) -> list[int]:
         """Return each transaction's validation code, keeping the recorded one if only a peer can check endorsements."""
@@ -162,6 +166,7 @@ class Chain:
     # ---------------------------------------------------------------- the orderer's part
 
     def _check_metadata(self, block: common_pb2.Block, where: str) -> Iterator[Finding]:
+        """Yield findings if a block's orderer signatures or its other metadata are wrong."""
         signed = block_metadata(block, SIGNATURES)
         signatures = list(self._orderer_signatures(signed, block_header_bytes(block.header)))
         signers = self._signatures.valid_identities(signatures)
@@ -178,7 +183,7 @@ class Chain:
         ):
             if block.metadata.metadata[slot] and block_metadata(block, slot).value != expected:
                 yield Finding("orderer", None, f"metadata {slot} differs from what the orderer has signed", where)
-        moments = [moment for envelope in block.data.data if (moment := _timestamp(envelope))]
+        moments = [moment for envelope in block.data.data if (moment := _envelope_timestamp(envelope))]
         for signer in signers:
             yield from _check_certificate_period(signer, max(moments, default=None), "the orderer", where)
 
@@ -199,13 +204,14 @@ class Chain:
     def _check_transactions(
         self, block: common_pb2.Block, codes: list[int], where: str
     ) -> Iterator[tuple[int, Finding]]:
+        """Check the certificates of a block's valid transactions, and re-execute them; yield (index, finding) pairs."""
         with self.ledger.snapshot() as snapshot:
             for index, (data, code) in enumerate(zip(block.data.data, codes, strict=True)):
                 if code != VALID:
                     continue
                 place = f"{where}, transaction {index}"
                 envelope = unpack_envelope(data)
-                for finding in self._check_certificates(envelope, _timestamp(data), place):
+                for finding in self._check_certificates(envelope, _envelope_timestamp(data), place):
                     yield index, finding
                 call = unpack_transaction(envelope.payload.data)
                 action = call.chaincode_action
@@ -217,7 +223,7 @@ class Chain:
                     TxRWSet.parse(action.results),
                 )
                 if message:
-                    yield index, Finding("contract", _creator(data), message, place)
+                    yield index, Finding("contract", _creator_msp_id(data), message, place)
 
     def _check_certificates(
         self, envelope: UnpackedEnvelope, moment: datetime.datetime | None, place: str
@@ -233,7 +239,7 @@ class Chain:
             yield from _check_certificate_period(endorser, moment, "the endorser", place)
 
 
-def _read(data: bytes) -> common_pb2.Block:
+def _parse_block(data: bytes) -> common_pb2.Block:
     block = unmarshal(common_pb2.Block, data)
     if block.SerializeToString() != data or len(block.metadata.metadata) <= COMMIT_HASH:
         raise MalformedMessage("it is not exactly one block")
@@ -243,13 +249,14 @@ def _read(data: bytes) -> common_pb2.Block:
 def _check_certificate_period(
     identity: Identity, moment: datetime.datetime | None, who: str, where: str
 ) -> Iterator[Finding]:
+    """Yield a finding if an identity's certificate was not valid at the given time."""
     certificate = identity.certificate
     if moment and not certificate.not_valid_before_utc <= moment <= certificate.not_valid_after_utc:
         message = f"{who}'s certificate was not valid on {moment:%Y-%m-%d %H:%M}"
         yield Finding("certificate", identity.msp_id, message, where)
 
 
-def _timestamp(envelope: bytes) -> datetime.datetime | None:
+def _envelope_timestamp(envelope: bytes) -> datetime.datetime | None:
     try:
         timestamp = unpack_envelope(envelope).channel_header.timestamp
         return datetime.datetime.fromtimestamp(timestamp.seconds, datetime.UTC)
@@ -257,7 +264,8 @@ def _timestamp(envelope: bytes) -> datetime.datetime | None:
         return None
 
 
-def _creator(envelope: bytes) -> str | None:
+def _creator_msp_id(envelope: bytes) -> str | None:
+    """Return the MSP ID of a transaction envelope's creator; None if the envelope is malformed."""
     try:
         return Identity.deserialize(unpack_envelope(envelope).signature_header.creator).msp_id
     except (MalformedMessage, InvalidIdentity):
@@ -265,5 +273,6 @@ def _creator(envelope: bytes) -> str | None:
 
 
 def _commit_hash(block: common_pb2.Block) -> bytes:
+    """Return the commit hash that a peer stored in a block's metadata."""
     value: bytes = block_metadata(block, COMMIT_HASH).value
     return value

@@ -78,14 +78,14 @@ def check_cumulative_scores(held: Iterable[Standing | Merit], computed: Cumulati
     """Yield a finding for each organisation whose recorded contribution does not follow from the settlements."""
     recorded = {record.participant: record for record in held}
     for organisation in sorted({*recorded, *computed.changed}):
-        was, expected = (_format_cumulative(scores.get(organisation)) for scores in (recorded, computed.changed))
+        was, expected = (_format_cumulative_scores(scores.get(organisation)) for scores in (recorded, computed.changed))
         if was != expected:
             yield Finding(
                 "standings", organisation, f"its contribution is {was}; by the opened scores it is {expected}"
             )
 
 
-def _format_cumulative(record: Standing | Merit | None) -> str:
+def _format_cumulative_scores(record: Standing | Merit | None) -> str:
     if isinstance(record, Merit):
         return f"helped {astuple(record.helped)}, new {astuple(record.new)}"
     return f"{record.credit}, {record.mean}, {record.doubt}" if record else "none"
@@ -94,7 +94,9 @@ def _format_cumulative(record: Standing | Merit | None) -> str:
 def check_selection(
     task: Task, round_: Round, before: Round | None, refused: Mapping[str, str], context: RoundContext
 ) -> Iterator[Finding]:
-    """Yield mistakes in a selection: the first k eligible trainers, in an order that follows from the base model.
+    """Yield a finding for each way in which a round's choice of trainers departs from the selection rule.
+
+    The rule takes the first k eligible trainers, in an order that follows from the base model.
 
     Args:
         task: The task.
@@ -109,7 +111,9 @@ def check_selection(
     if round_.moved != moved:
         who = _first_difference(round_.moved, moved)
         yield Finding(
-            "selection", who, f"the trainers that come last should be {_names(moved)}, not {_names(round_.moved)}"
+            "selection",
+            who,
+            f"the trainers that come last should be {_join_names(moved)}, not {_join_names(round_.moved)}",
         )
     for participant in round_.selected:
         if context.declared(participant, round_.number) is False:
@@ -133,11 +137,11 @@ def check_selection(
     if round_.selected != expected:
         who = _first_difference(round_.selected, expected)
         skipped = [organisation for organisation in expected if organisation not in round_.selected]
-        skipped_note = f"; passed over: {_names(skipped)}" if skipped else ""
+        skipped_note = f"; passed over: {_join_names(skipped)}" if skipped else ""
         yield Finding(
             "selection",
             who,
-            f"{_names(round_.selected)} were selected; the rules give {_names(expected)}{skipped_note}",
+            f"{_join_names(round_.selected)} were selected; the rules give {_join_names(expected)}{skipped_note}",
         )
         return
     for participant in order[: order.index(expected[-1])] if len(expected) == task.k else order:
@@ -150,12 +154,16 @@ def check_selection(
 
 
 def _check_turns(held: Mapping[str, int], computed: Mapping[str, int]) -> Iterator[Finding]:
-    for participant, was, expected in _differing(held, computed):
+    """Yield a finding for each trainer whose recorded number of earlier selections is wrong."""
+    for participant, was, expected in _differing_entries(held, computed):
         yield Finding("selection", participant, f"was selected {expected or 0} times before, and not {was or 0}")
 
 
 def _moved_to_end(before: Round | None, refused: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the trainers moved to the end of the order: the rejected, and after an abort also those that missed it."""
+    """Return the trainers that come last in a selection: those rejected in, or absent from, the round before.
+
+    Absence counts only if that round was aborted.
+    """
     if before is None:
         return ()
     if before.status != ABORTED:
@@ -164,6 +172,7 @@ def _moved_to_end(before: Round | None, refused: Mapping[str, str]) -> tuple[str
 
 
 def _check_commitments(records: RoundRecords) -> Iterator[Finding]:
+    """Yield a finding for each revealed update that does not match its trainer's commitment."""
     round_ = records.round
     for update, reveal in records.updates:
         if reveal is None:
@@ -182,6 +191,7 @@ def _check_commitments(records: RoundRecords) -> Iterator[Finding]:
 
 
 def _check_proofs(records: RoundRecords) -> Iterator[Finding]:
+    """Yield findings unless a quorum of the round's validators attested its model with valid aggregation proofs."""
     record, round_ = records.model, records.round
     by_organisation = {attestation.organisation: attestation for attestation, _ in records.attested}
     counted = [organisation for organisation in dict.fromkeys(record.attested_by) if organisation in round_.validators]
@@ -198,6 +208,7 @@ def _check_proofs(records: RoundRecords) -> Iterator[Finding]:
 
 
 def _check_scores(records: RoundRecords, openings: Mapping[str, Opening]) -> Iterator[Finding]:
+    """Yield a finding for each validator whose revealed scores do not match its score commitment."""
     for attestation, _ in records.attested:
         opening = openings.get(attestation.organisation)
         if opening is None or not settlement.agrees(attestation, records.model):
@@ -216,7 +227,10 @@ def _check_scores(records: RoundRecords, openings: Mapping[str, Opening]) -> Ite
 
 
 def _check_scorers(records: RoundRecords, held: Settlement, context: RoundContext) -> Iterator[Finding]:
-    """Yield validators whose committed scores were ignored. Only q votes or a cancellation allow such a settlement."""
+    """Yield a finding for each validator whose committed scores a settlement ignored without being allowed to.
+
+    Only a quorum of votes or a cancellation allows that.
+    """
     for attestation, _ in records.attested:
         organisation = attestation.organisation
         if (
@@ -239,6 +253,7 @@ def _check_scorers(records: RoundRecords, held: Settlement, context: RoundContex
 
 
 def _check_settlement(records: RoundRecords, held: Settlement, openings: Mapping[str, Opening]) -> Iterator[Finding]:
+    """Recompute a round's scores and payments, and yield a finding for each difference from the ledger's."""
     agreeing = {
         attestation.organisation for attestation, _ in records.attested if settlement.agrees(attestation, records.model)
     }
@@ -251,21 +266,24 @@ def _check_settlement(records: RoundRecords, held: Settlement, openings: Mapping
     counted = {organisation: openings[organisation] for organisation in held.scorers if organisation in openings}
     evidence = settlement.Evidence(records.model, counted, unopened=(), all_attested=True)
     conclusion = settlement.compute_settlement(records.task, records.round, evidence, records.cumulative_scores)
-    for organisation, was, expected in _differing(held.scores, conclusion.scores):
+    for organisation, was, expected in _differing_entries(held.scores, conclusion.scores):
         yield Finding("medians", organisation, f"its score is {was}; the median of the opened ones is {expected}")
-    for organisation, was, expected in _differing(held.grades or {}, conclusion.grades or {}):
+    for organisation, was, expected in _differing_entries(held.grades or {}, conclusion.grades or {}):
         yield Finding("standings", organisation, f"its grade is {was}; by its scores so far it is {expected}")
     if held.gain != conclusion.gain:
         yield Finding("standings", None, f"the round gained {held.gain}; by the opened scores it is {conclusion.gain}")
-    for name, was, expected in _differing(held.metrics, conclusion.metrics):
+    for name, was, expected in _differing_entries(held.metrics, conclusion.metrics):
         yield Finding("medians", None, f"{name} is {was}; the median of the opened ones is {expected}")
-    for organisation, was, expected in _differing(held.payments, conclusion.payments):
+    for organisation, was, expected in _differing_entries(held.payments, conclusion.payments):
         yield Finding("payments", organisation, f"it was paid {was or 0}; it should have been paid {expected or 0}")
     if (held.share, held.j) != (conclusion.share, conclusion.j):
         yield Finding("payments", None, f"model {held.j} may pay {held.share}; model {conclusion.j} {conclusion.share}")
 
 
-def _differing(held: Mapping[str, int], computed: Mapping[str, int]) -> Iterator[tuple[str, int | None, int | None]]:
+def _differing_entries(
+    held: Mapping[str, int], computed: Mapping[str, int]
+) -> Iterator[tuple[str, int | None, int | None]]:
+    """Yield (key, recorded value, recomputed value) for each key at which two dictionaries differ."""
     for name in sorted({*held, *computed}):
         if held.get(name) != computed.get(name):
             yield name, held.get(name), computed.get(name)
@@ -278,7 +296,8 @@ def _first_difference(held: Sequence[str], computed: Sequence[str]) -> str | Non
     return next(iter((*held[at : at + 1], *computed[at : at + 1])), None)
 
 
-def _names(organisations: Sequence[str]) -> str:
+def _join_names(organisations: Sequence[str]) -> str:
+    """Join organisations' names with commas; return "nobody" if there are none."""
     return ", ".join(organisations) or "nobody"
 
 

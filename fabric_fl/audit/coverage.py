@@ -51,7 +51,7 @@ class Recomputed:
 
 
 def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], directory: Path) -> Recomputed:
-    """Recompute the rounds of an export's task.
+    """Recompute the rounds of the task in an audit export, and list those that cannot be checked.
 
     An exporter can claim that a round's updates are withheld. Such a round is recomputed if that can be done, and
     otherwise counts as unchecked, never as right.

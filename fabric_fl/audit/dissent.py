@@ -25,7 +25,7 @@ def dissents(
     recomputation: Recomputation,
     context: RoundContext,
 ) -> Iterator[Finding]:
-    """Yield a finding of the kind `dissent` for each attestation that differs from what is computed again.
+    """Yield a finding of the kind `dissent` for each attestation that differs from the auditor's recomputation.
 
     If that cannot be determined, the finding is of the kind `undecided`. Attestations in the quorum of a committed
     result are skipped, because they are checked with that result.
@@ -41,7 +41,7 @@ def dissents(
         earlier = context.earlier_versions(newest)
         if earlier is None:
             message = "has corrected its attestation, and this peer keeps no history of what it attested before"
-            yield Finding("undecided", newest.organisation, message, _where(newest))
+            yield Finding("undecided", newest.organisation, message, _attestation_location(newest))
         for attestation in (newest, *(earlier or ())):
             if model is None or attestation.result != model.result or attestation.organisation not in model.attested_by:
                 yield from _check_attestation(round_, model, attestation, recomputation)
@@ -50,24 +50,25 @@ def dissents(
 def _check_attestation(
     round_: Round, model: Model | None, attestation: Attestation, recomputation: Recomputation
 ) -> Iterator[Finding]:
+    """Recompute a round from the updates that an attestation names, and yield findings if the results differ."""
     given = recomputation.of((*attestation.included, *attestation.refused))
     if isinstance(given, Finding):
         if given.what != "blob":
             message = f"has attested a result although there is no valid one: {given.message}"
-            yield Finding("dissent", attestation.organisation, message, _where(attestation))
+            yield Finding("dissent", attestation.organisation, message, _attestation_location(attestation))
         elif model is not None and attestation.result != model.result:
             message = (
                 f"has attested another result than was committed; it is not known which one is correct: {given.message}"
             )
-            yield Finding("dissent", attestation.organisation, message, _where(attestation))
+            yield Finding("dissent", attestation.organisation, message, _attestation_location(attestation))
         elif model is None:
             message = f"it is not known whether its result follows from the updates: {given.message}"
-            yield Finding("undecided", attestation.organisation, message, _where(attestation))
+            yield Finding("undecided", attestation.organisation, message, _attestation_location(attestation))
         return
     different = ", ".join(_differing_fields(round_, attestation, given))
     if different:
         message = f"has attested a result that does not follow from the updates: {different}"
-        yield Finding("dissent", attestation.organisation, message, _where(attestation))
+        yield Finding("dissent", attestation.organisation, message, _attestation_location(attestation))
         return
     sets = _describe_set_difference(round_, model, attestation, recomputation)
     if sets:
@@ -75,11 +76,12 @@ def _check_attestation(
             "dissent",
             attestation.organisation,
             f"has attested a result that follows from other updates: {sets}",
-            _where(attestation),
+            _attestation_location(attestation),
         )
 
 
 def _differing_fields(round_: Round, attestation: Attestation, given: AggregationResult) -> Iterator[str]:
+    """Yield the names of an attestation's fields that differ from the recomputed result."""
     if (attestation.included, dict(attestation.refused)) != (given.included, dict(given.refused)):
         yield "included"
     if attestation.model != given.model.digest:
@@ -105,7 +107,7 @@ def _differing_fields(round_: Round, attestation: Attestation, given: Aggregatio
 def _describe_set_difference(
     round_: Round, model: Model | None, attestation: Attestation, recomputation: Recomputation
 ) -> str:
-    """Say which updates an attestation covers that the round does not, and the other way round."""
+    """Describe in words which updates an attestation covers that its round does not, and the other way round."""
     if model is not None and attestation.attempt == model.attempt:
         expected = {*model.included, *model.refused}
     elif round_.included is not None and attestation.attempt == round_.attempt:
@@ -118,5 +120,6 @@ def _describe_set_difference(
     return "; ".join(differences)
 
 
-def _where(attestation: Attestation) -> str:
+def _attestation_location(attestation: Attestation) -> str:
+    """Return "round N, attempt N, version N" for an attestation, for use in a finding."""
     return f"round {attestation.round}, attempt {attestation.attempt}, version {attestation.version}"

@@ -44,7 +44,7 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
     latest = read("models:Latest", task)["j"]
     return {
         "chain": tips(profile, network.name),
-        "definition": _definition(network, chaincode),
+        "definition": _query_chaincode_definition(network, chaincode),
         "task": read("tasks:Read", task),
         "rounds": rounds,
         "attestations": {
@@ -70,7 +70,7 @@ def _validations(read: Query, task: str) -> Any:
 
 
 def tips(profile: ConnectionProfile, channel: str) -> dict[str, dict[str, Any]]:
-    """Return height and hashes of each peer's chain as `peer channel getinfo` prints them, or why it does not say."""
+    """Return each peer's chain height and latest block hashes, or the error if the peer does not answer."""
     by_peer: dict[str, dict[str, Any]] = {}
     for peer in profile.channel_peers:
         try:
@@ -95,11 +95,14 @@ def block(network: Network, number: int) -> dict[str, Any]:
     return {
         "number": parsed.header.number,
         "previous_hash": parsed.header.previous_hash.hex(),
-        "transactions": [_transaction(data, code) for data, code in zip(parsed.data.data, codes, strict=True)],
+        "transactions": [
+            _summarise_transaction(data, code) for data, code in zip(parsed.data.data, codes, strict=True)
+        ],
     }
 
 
-def _transaction(data: bytes, code: int) -> dict[str, Any]:
+def _summarise_transaction(data: bytes, code: int) -> dict[str, Any]:
+    """Return a transaction's ID, validation code and endorsers as a dictionary."""
     envelope = protoutil.unpack_envelope(data)
     endorsers = []
     if envelope.channel_header.type == common_pb2.ENDORSER_TRANSACTION:
@@ -126,7 +129,7 @@ def _rounds(read: Query, task: str) -> list[Any]:
     return [read("rounds:Read", task, str(number)) for number in range(1, count + 1)]
 
 
-def _definition(network: Network, chaincode: str) -> dict[str, Any]:
+def _query_chaincode_definition(network: Network, chaincode: str) -> dict[str, Any]:
     arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=chaincode).SerializeToString()
     answer = network.contract("_lifecycle").evaluate_locally("QueryChaincodeDefinition", arguments)
     definition = lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer)

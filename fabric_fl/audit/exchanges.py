@@ -28,7 +28,7 @@ def check_exchanges(
     if task.crossing is None:
         return
     posted: dict[str, dict[str, str]] = {}  # the newest digest by organisation and message
-    for number, exchanged in _exchanges(ledger, round_):
+    for number, exchanged in _read_exchanges(ledger, round_):
         for name, authors in exchanged.differs.items():
             for author in authors:
                 others = [other for other in authors if other != author]
@@ -54,7 +54,8 @@ def check_exchanges(
                 yield Finding("piece", update.participant, problem, f"round {round_.number}")
 
 
-def _exchanges(ledger: FLLedger, round_: Round) -> Iterator[tuple[int, Exchanged]]:
+def _read_exchanges(ledger: FLLedger, round_: Round) -> Iterator[tuple[int, Exchanged]]:
+    """Yield the number and the posted message digests of each step of a round's multi-party computation."""
     number = 1
     while (exchanged := ledger.exchange(round_.task, round_.number, number)).records:
         yield number, exchanged

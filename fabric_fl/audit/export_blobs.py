@@ -39,7 +39,7 @@ def validated_rounds(rounds: Iterable[Round], organisation: str | None) -> set[i
 
 
 def collect(ledger: FLLedger, reader: BlobReader, task: Task, organisation: str | None = None) -> Blobs:
-    """Fetch the initial model and every update that counted.
+    """Fetch the blobs that an audit export of a task needs: its initial model and the updates of its rounds.
 
     If a round's updates are missing or withheld, its committed model is fetched, because the next round starts from it.
     """
@@ -88,13 +88,14 @@ class _BlobCollector:
         return complete
 
     def model(self, number: int, digest: str) -> None:
+        """Fetch a committed model's weights file for the export, or note that it is missing."""
         try:
             self.files[digest] = self._models.weights(number)
         except BlobUnavailableError:
             self.missing.add(digest)
 
     def state(self, number: int, digest: str | None) -> None:
-        """Fetch a server step's state, whose size follows from the layout of the initial model.
+        """Fetch the server optimiser's state file of a committed model for the export, or note that it is missing.
 
         A committed model may be malformed. If the initial model is malformed too, no round can be recomputed, so the
         state is not needed.

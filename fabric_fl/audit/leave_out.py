@@ -52,7 +52,7 @@ def rebuild_without(
     directory: Path,
     target: Path,
 ) -> Iterator[RebuiltRound]:
-    """Rebuild every committed round without one organisation; leave the last model in `target`, its state beside it.
+    """Aggregate a task's rounds again without one organisation's updates, and write the final model to `target`.
 
     Args:
         ledger: The ledger, which is only read.
@@ -86,7 +86,7 @@ def rebuild_without(
         folder.mkdir(parents=True, exist_ok=True)
         arrived = {*record.included, *record.refused} - left_out
         inputs = round_inputs(means, round_, ledger.updates(task_id, round_.number), arrived, files)
-        result, kept = _result(inputs, folder)
+        result, kept = _aggregate_remaining_updates(inputs, folder)
         if result is not None:
             files = result.model, result.state
         included = () if result is None else result.included
@@ -98,7 +98,7 @@ def rebuild_without(
 
 
 def _require_trainers(task: Task, left_out: set[str]) -> None:
-    """Refuse an organisation that does not train, or that is only a part of a masked task's group."""
+    """Reject leaving out an organisation that is not a trainer, or leaving out only part of a masking group."""
     for organisation in sorted(left_out):
         if organisation not in task.trainers:
             does = (
@@ -129,7 +129,8 @@ def state_path(target: Path) -> Path:
     return target.with_suffix(".state.safetensors")
 
 
-def _result(inputs: RoundInputs, folder: Path) -> tuple[AggregationResult | None, str]:
+def _aggregate_remaining_updates(inputs: RoundInputs, folder: Path) -> tuple[AggregationResult | None, str]:
+    """Aggregate a round's remaining updates; return (result, ""), or (None, reason) if none is usable."""
     if not inputs.updates:
         return None, "no other update arrived"
     try:

@@ -31,24 +31,30 @@ class SnapshotState:
         self.writes: dict[str, bytes | None] = {}
 
     def get(self, key: str) -> bytes | None:
+        """Return a key's value in the ledger snapshot, or None, and record that the key was read."""
         self.reads.add(key)
         entry = self._snapshot.get(self.chaincode, key)
         return None if entry is None else entry.value
 
     def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
+        """Return several keys' values in the ledger snapshot, in order, and record that they were read."""
         return [self.get(key) for key in keys]
 
     def put(self, key: str, value: bytes) -> None:
+        """Record a write in memory, without changing the ledger snapshot."""
         self.writes[key] = value
 
     def delete(self, key: str) -> None:
+        """Record a deletion in memory, without changing the ledger snapshot."""
         self.writes[key] = None
 
     def scan(self, start: str, end: str) -> Entries:
+        """Yield the ledger snapshot's keys and values with start <= key < end."""
         for key, entry in self._snapshot.range(self.chaincode, start, end):
             yield key, entry.value
 
     def history(self, key: str) -> Modifications:
+        """Yield every committed write to a key in the ledger snapshot."""
         for modification in modifications(self._snapshot, self.chaincode, key):
             yield Modification(
                 modification.tx_id,
@@ -65,6 +71,7 @@ class DerivedContract:
         self._chaincode = chaincode
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
+        """Run a contract query on the world state rebuilt from an export, and return the response's bytes."""
         with self._ledger.snapshot() as snapshot:
             try:
                 return dispatch(SnapshotState(snapshot, self._chaincode), _NOBODY, name, args).payload
@@ -72,10 +79,11 @@ class DerivedContract:
                 raise LedgerRefused(error.code, error.message) from error
 
     def submit(self, name: str, /, *args: str) -> bytes:
+        """Raise `LedgerRefused`, because an audit export is read-only."""
         remedy = "An export can only be read. Connect to the network to submit a transaction."
         raise LedgerRefused("FL-AUDIT-READ-ONLY", f"{name}{args} cannot be submitted to an export", remedy=remedy)
 
 
 def derived_ledger(ledger: KVLedger, chaincode: str) -> FLLedger:
-    """Return the typed contract over derived state."""
+    """Return a read-only `FLLedger` client that queries the world state rebuilt from an export's blocks."""
     return FLLedger(DerivedContract(ledger, chaincode))

@@ -86,10 +86,11 @@ class Recomputation:
 
     @property
     def revealed(self) -> tuple[str, ...]:
+        """The participants that revealed an update in this round, sorted."""
         return tuple(sorted(update.participant for update, reveal in self._updates if reveal is not None))
 
     def of(self, participants: Iterable[str]) -> AggregationResult | Finding:
-        """Return the result of these participants' updates, or a finding that says why there is none.
+        """Aggregate these participants' updates, with caching; return the result, or a finding if that fails.
 
         A finding of the kind `blob` means that an input is unavailable. Only the first result's files are kept.
 
@@ -98,10 +99,11 @@ class Recomputation:
         """
         wanted = tuple(sorted(participants))
         if wanted not in self._found:
-            self._found[wanted] = self._compute(wanted)
+            self._found[wanted] = self._aggregate_updates(wanted)
         return self._found[wanted]
 
-    def _compute(self, participants: tuple[str, ...]) -> AggregationResult | Finding:
+    def _aggregate_updates(self, participants: tuple[str, ...]) -> AggregationResult | Finding:
+        """Aggregate these participants' updates onto the round's base model; return a finding if that fails."""
         if isinstance(self._start, Finding):
             return self._start
         folder = self._directory / str(len(self._found))
@@ -214,11 +216,11 @@ class RoundStart:
 
     @classmethod
     def committed_by(cls, task_inputs: TaskInputs, record: Model) -> Self:
-        """Return where rounds start after a committed one that is not recomputed."""
+        """Return the ledger's committed model as the next round's starting point, if its round is not recomputed."""
         return cls(record.digest, _committed_files(task_inputs, record))
 
     def of(self, base: str) -> Files | Finding:
-        """Return what a round with this base starts from, or why it cannot be recomputed."""
+        """Return the model and state files for a round's base digest, or a finding if they are not available."""
         if self.recomputed is not None and base == self.recomputed[0].digest:
             # the ledger can name a right model and a wrong state
             lying = base == self.digest and not isinstance(self.committed, Finding)
@@ -231,6 +233,7 @@ class RoundStart:
 
 
 def _committed_files(task_inputs: TaskInputs, record: Model) -> Files | Finding:
+    """Fetch and validate a committed model's weights and optimiser state; return a finding if that fails."""
     try:
         committed = task_inputs.models.files(record.j)
     except BlobUnavailableError:
@@ -245,7 +248,7 @@ def _committed_files(task_inputs: TaskInputs, record: Model) -> Files | Finding:
 
 
 def check_by_kind(task: Task, before: Files | Finding, result: AggregationResult | Finding) -> Iterator[Finding]:
-    """Yield a finding if the task's kind says that a round's model cannot follow from the one before it.
+    """Run the model kind's own audit check, if any; yield a finding if a model cannot follow from the last.
 
     The sum may be right all the same: for example, an organisation may have sent other trees than the others.
     """

@@ -37,7 +37,7 @@ def describe_deviation(
     own = [part for part in rwset.namespaces if part.namespace == state.chaincode]
     if invoked != state.chaincode:
         if any(map(_has_writes, own)):
-            return f"{invoked} was called, and wrote what only the contract may write: {_keys(own)}"
+            return f"{invoked} was called, and wrote what only the contract may write: {_format_written_keys(own)}"
         return None
     if elsewhere := [part.namespace for part in rwset.namespaces if part not in own and _has_writes(part)]:
         return f"the contract was called, and {', '.join(elsewhere)} was written, which it never writes"
@@ -49,7 +49,7 @@ def describe_deviation(
 def _compare_execution(
     state: SnapshotState, creator: bytes, args: Sequence[bytes], parts: Sequence[NsRWSet]
 ) -> str | None:
-    """Execute a call as its endorsers should have; return what is wrong with what they signed."""
+    """Re-execute a contract call, and describe how the endorsed read/write set differs; None if it does not."""
     signed = {write.key: None if is_delete(write) else write.value for part in parts for write in part.kv.writes}
     function = "a call that is not text"
     try:
@@ -79,8 +79,10 @@ def _compare_execution(
 
 
 def _has_writes(part: NsRWSet) -> bool:
+    """Return whether one namespace of a read/write set writes any data or key metadata."""
     return part.writes_something or part.writes_metadata
 
 
-def _keys(parts: Sequence[NsRWSet]) -> str:
+def _format_written_keys(parts: Sequence[NsRWSet]) -> str:
+    """Join the keys that a transaction's read/write set writes, for a finding's message."""
     return ", ".join(write.key for part in parts for write in part.kv.writes) or "metadata or private data"

@@ -109,7 +109,7 @@ class Replay:
             self._start = RoundStart(task.model.initial, Finding("base", task.sponsor, message))
         self._task_inputs = TaskInputs(task, models, reader, layout, Weights(ledger, task_id))
         self._context = RoundContext(ledger, task, is_executed=is_executed)
-        scores, self._head, self._held, self._recorded = _accounts(ledger, task)
+        scores, self._head, self._held, self._recorded = _read_task_accounts(ledger, task)
         self._cumulative_scores = CumulativeScores(task_id)
         self._settled = {scored.round: scored for scored in scores}
         self._settlements = [scored.settlement for scored in scores if scored.settlement is not None]
@@ -123,16 +123,16 @@ class Replay:
         for round_ in self._ledger.rounds(self._task.id):
             if round_.status == COMMITTED:
                 last = round_.j == self._head.j
-                yield self._committed(round_, before, refused, last=last)
+                yield self._replay_committed_round(round_, before, refused, last=last)
                 refused, counted = self._task_inputs.models.record(round_.j).refused, counted or last
             else:
-                yield self._uncommitted(round_, before, refused)
+                yield self._check_uncommitted_round(round_, before, refused)
             before = round_
         if not counted:
             self.task_findings += self._check_accounts()
 
     def round(self, number: int) -> RoundReplay | UncommittedRound:
-        """Recompute a single round, from what was committed before it.
+        """Recompute a single round of the task, starting from the committed model before it.
 
         Raises:
             LedgerRefused: There is no such round.
@@ -144,22 +144,23 @@ class Replay:
         for round_ in self._ledger.rounds(self._task.id)[: number - 1]:
             if round_.status == COMMITTED:
                 if self._task.scoring.is_cumulative:  # grades follow from all rounds before
-                    deque(check(self._records(round_, before, refused), self._context), maxlen=0)
+                    deque(check(self._read_round_records(round_, before, refused), self._context), maxlen=0)
                 committed = self._task_inputs.models.record(round_.j)
                 refused = committed.refused
             before = round_
         if committed is not None:
             self._start = RoundStart.committed_by(self._task_inputs, committed)
         if wanted.status == COMMITTED:
-            return self._committed(wanted, before, refused, last=False)
-        return self._uncommitted(wanted, before, refused)
+            return self._replay_committed_round(wanted, before, refused, last=False)
+        return self._check_uncommitted_round(wanted, before, refused)
 
     def _check_accounts(self) -> Iterator[Finding]:
+        """Yield findings about the task's escrow, cumulative scores and privacy budgets."""
         yield from check_escrow(self._task, self._head, self._settlements, self._held)
         yield from check_cumulative_scores(self._recorded, self._cumulative_scores)
         yield from check_budgets(self._ledger, self._task)
 
-    def _records(self, round_: Round, before: Round | None, refused: Mapping[str, str]) -> RoundRecords:
+    def _read_round_records(self, round_: Round, before: Round | None, refused: Mapping[str, str]) -> RoundRecords:
         return RoundRecords(
             task=self._task,
             round=round_,
@@ -172,8 +173,10 @@ class Replay:
             cumulative_scores=self._cumulative_scores,
         )
 
-    def _committed(self, round_: Round, before: Round | None, refused: Mapping[str, str], *, last: bool) -> RoundReplay:
-        records = self._records(round_, before, refused)
+    def _replay_committed_round(
+        self, round_: Round, before: Round | None, refused: Mapping[str, str], *, last: bool
+    ) -> RoundReplay:
+        records = self._read_round_records(round_, before, refused)
         record = records.model
         findings = list(check(records, self._context))
         if last:
@@ -197,7 +200,10 @@ class Replay:
             past=past,
         )
 
-    def _uncommitted(self, round_: Round, before: Round | None, refused: Mapping[str, str]) -> UncommittedRound:
+    def _check_uncommitted_round(
+        self, round_: Round, before: Round | None, refused: Mapping[str, str]
+    ) -> UncommittedRound:
+        """Check the trainer selection and the attestations of a round that was aborted or is still running."""
         updates = self._ledger.updates(self._task.id, round_.number)
         attested = self._ledger.attestations(self._task.id, round_.number)
         findings = list(check_selection(self._task, round_, before, refused, self._context))
@@ -210,11 +216,14 @@ class Replay:
         return UncommittedRound(round_.number, round_.j, round_.status, *_split_findings(findings))
 
     def _recomputation(self, round_: Round, updates: tuple[SubmittedUpdate, ...]) -> Recomputation:
+        """Create the `Recomputation` that aggregates a round's updates again, in a separate directory."""
         directory = self._directory / f"{round_.number:08d}"
         return Recomputation(self._task_inputs, round_, self._start.of(round_.base), updates, directory)
 
 
-def _accounts(ledger: FLLedger, task: Task) -> tuple[tuple[ScoredRound, ...], Head, int, tuple[Standing | Merit, ...]]:
+def _read_task_accounts(
+    ledger: FLLedger, task: Task
+) -> tuple[tuple[ScoredRound, ...], Head, int, tuple[Standing | Merit, ...]]:
     """Return a consistent snapshot of settlements, head, escrow and scores, even while the task is running."""
     while True:
         head, held = ledger.status(task.id).head, ledger.record(Escrow.key_of(task.id))
@@ -227,6 +236,7 @@ def _accounts(ledger: FLLedger, task: Task) -> tuple[tuple[ScoredRound, ...], He
 
 
 def _check_result(record: Model, result: AggregationResult | Finding) -> Iterator[Finding]:
+    """Yield findings if a round's recomputed model, state or aggregate differs from the committed one."""
     if isinstance(result, Finding):
         yield result
         if result.what != "blob":
@@ -251,6 +261,7 @@ def _check_result(record: Model, result: AggregationResult | Finding) -> Iterato
 
 
 def _false_attestations(record: Model) -> Iterator[Finding]:
+    """Yield a finding against each validator that attested a committed model which proved to be wrong."""
     for organisation in record.attested_by:
         yield Finding("attestation", organisation, "has attested a result that does not follow from the updates")
 

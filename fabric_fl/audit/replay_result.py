@@ -34,11 +34,12 @@ class RoundReplay:
 
     @property
     def identical(self) -> bool:
+        """Whether recomputing the round gave the committed model, with no findings."""
         return self.outcome == IDENTICAL
 
     @property
     def outcome(self) -> str:
-        """Return whether it is identical, differs, or could not be recomputed for want of a blob."""
+        """The round's audit verdict: `IDENTICAL`, `DIFFERS`, or `NOT_RECOMPUTED` if a blob was unavailable."""
         if any(finding.what != "blob" for finding in self.findings):
             return DIFFERS
         if self.findings:
@@ -52,7 +53,7 @@ class RoundReplay:
 
     @property
     def remarks(self) -> tuple[Finding, ...]:
-        """The findings that do not affect the outcome: dissents and undecided questions."""
+        """The findings that do not affect the verdict: outvoted attestations, and checks that could not be decided."""
         return (*self.dissents, *self.undecided)
 
     told, beside = summary, remarks  # the earlier names, which released programs use
@@ -83,7 +84,7 @@ class UncommittedRound:
 
     @property
     def remarks(self) -> tuple[Finding, ...]:
-        """The findings that do not affect the outcome: dissents and undecided questions."""
+        """The findings that do not affect the verdict: outvoted attestations, and checks that could not be decided."""
         return (*self.dissents, *self.undecided)
 
     told, beside = summary, remarks  # the earlier names, which released programs use

@@ -23,14 +23,14 @@ def read_roots(path: Path) -> list[x509.Certificate]:
     try:
         files = sorted(path.glob("*.pem")) if path.is_dir() else [path]
         if not files:
-            raise _refusal(f"the folder {path} has no file *.pem")
-        return [certificate for file in files for certificate in _certificates(file)]
+            raise _unreadable_roots_error(f"the folder {path} has no file *.pem")
+        return [certificate for file in files for certificate in _read_pem_certificates(file)]
     except OSError as error:
-        raise _refusal(f"cannot read {error.filename or path}: {error.strerror}") from error
+        raise _unreadable_roots_error(f"cannot read {error.filename or path}: {error.strerror}") from error
 
 
 def root_certificates(roots: Mapping[str, Collection[x509.Certificate]]) -> dict[str, bytes]:
-    """Each organisation's root certificates, PEM, as the archive's members that hold them.
+    """Return each organisation's root certificates in PEM, keyed by their file name in an audit export.
 
     They come from all configurations of the channel, because each block is checked against the one then in force.
     """
@@ -41,16 +41,16 @@ def root_certificates(roots: Mapping[str, Collection[x509.Certificate]]) -> dict
 
 
 def fingerprint(certificate: x509.Certificate) -> str:
-    """SHA-256 of the certificate in DER, hex, as ``openssl x509 -fingerprint -sha256`` has it with colons."""
+    """Return a certificate's SHA-256 fingerprint in hex, as ``openssl x509`` prints it but without colons."""
     return certificate.fingerprint(hashes.SHA256()).hex()
 
 
 def compare_roots(
     roots: Mapping[str, Mapping[x509.Certificate, int]], trusted: Sequence[x509.Certificate]
 ) -> Iterator[Finding]:
-    """Check that a channel's root certificates are exactly those that its reader trusts.
+    """Yield a finding for each difference between a channel's root certificates and those the auditor trusts.
 
-    If one of the reader's is missing, the channel lacks an organisation that the reader believes to be in it.
+    If a trusted one is missing, the channel lacks an organisation that the auditor believes to be in it.
 
     Args:
         roots: The channel's root certificates by MSP ID, each with the block that introduced it.
@@ -70,13 +70,13 @@ def compare_roots(
             )
 
 
-def _certificates(file: Path) -> list[x509.Certificate]:
+def _read_pem_certificates(file: Path) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(file.read_bytes())
     except ValueError as error:
-        raise _refusal(f"{file} holds no certificate in PEM") from error
+        raise _unreadable_roots_error(f"{file} holds no certificate in PEM") from error
 
 
-def _refusal(message: str) -> FabricFLError:
+def _unreadable_roots_error(message: str) -> FabricFLError:
     remedy = "Name a PEM file, or a folder of files *.pem, with the root certificates of the channel's organisations."
     return FabricFLError(message, code="FL-AUDIT-ROOTS", remedy=remedy)

@@ -50,7 +50,7 @@ class RoundContext:
         joined, declared = self._joined(trainer), self.declared(trainer, number)
         if False in (joined, declared):
             return False
-        return _both(_both(joined, declared), self._always_active(trainer))
+        return _true_if_both_else_none(_true_if_both_else_none(joined, declared), self._always_active(trainer))
 
     def _joined(self, trainer: str) -> bool | None:
         """Return False if the trainer never joined, None if it joined at an unknown time, True if it need not join."""
@@ -81,7 +81,7 @@ class RoundContext:
         return True if all(reaching) and not revoked else None
 
     def could_settle_early(self, round_: Round) -> bool:
-        """Return whether q votes or a cancellation allowed a round to be settled with unrevealed scores."""
+        """Return whether a quorum's votes or a cancellation allowed a round to be paid with scores still unrevealed."""
         voters = {vote.organisation for vote in self._votes(round_, SETTLE)}
         if len(voters & {*round_.validators}) >= round_.q:
             return True
@@ -95,7 +95,7 @@ class RoundContext:
         """Return the earlier versions of an attestation, the newest first; None where the peer keeps no history."""
         if newest.version == 1:
             return ()
-        versions = self._history(newest.key)
+        versions = self._record_versions(newest.key)
         if versions is None:
             return None
         return tuple(
@@ -103,6 +103,7 @@ class RoundContext:
         )
 
     def _votes(self, round_: Round, kind: str) -> Iterator[Vote]:
+        """Return the votes of one kind, such as abort or settle, that were cast in a round's last attempt."""
         of: dict[str, str | int] = {
             "task": round_.task,
             "round": round_.number,
@@ -112,19 +113,20 @@ class RoundContext:
         return self._ledger.records(Vote, of)
 
     def _always_active(self, trainer: str) -> bool | None:
-        """Return True if every version of the trainer's record is active, else None."""
+        """Return True if the ledger's history shows that a trainer has always been active, otherwise None."""
         if trainer not in self._active:
-            states = self._history(Participant.key_of(trainer))
+            states = self._record_versions(Participant.key_of(trainer))
             always = bool(states) and all(state.get("status") == ACTIVE for state in states or ())
             self._active[trainer] = True if always else None
         return self._active[trainer]
 
-    def _history(self, key: str) -> list[dict[str, object]] | None:
+    def _record_versions(self, key: str) -> list[dict[str, object]] | None:
+        """Return all stored versions of a ledger record; None if the peer does not provide key history."""
         try:
             return [dict(version.record) for version in self._ledger.history(key) if version.record is not None]
         except (LedgerRefused, EvaluateError):  # a peer may keep no history
             return None
 
 
-def _both(first: bool | None, other: bool | None) -> bool | None:
+def _true_if_both_else_none(first: bool | None, other: bool | None) -> bool | None:
     return True if first and other else None

@@ -59,13 +59,13 @@ class Verification:
 
     @property
     def holds(self) -> bool:
-        """Whether all checks passed. The rounds in `unchecked` are not covered."""
+        """Whether the export passed all audit checks. Rounds that could not be recomputed are not covered."""
         wrong = self.findings or any(round_.findings for round_ in self.uncommitted)
         return not wrong and all(round_.identical for round_ in self.rounds)
 
 
 def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verification:
-    """Check a file that `export` wrote.
+    """Verify an audit export offline: its archive, blocks and root certificates, and its task's rounds.
 
     Args:
         path: The file.
@@ -87,7 +87,7 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
         return Verification(about, findings=(Finding("file", None, "it is not a manifest of an export", MANIFEST),))
     chain = Chain(about["channel"], about["chaincode"])
     try:
-        return _verify(archive, chain, roots)
+        return _verify_blocks_and_rounds(archive, chain, roots)
     finally:
         chain.close()
 
@@ -98,7 +98,8 @@ def _has_valid_lists(about: Mapping[str, Any]) -> bool:
     return all(type(number) is int for number in numbers) and all(isinstance(digest, str) for digest in digests)
 
 
-def _verify(archive: Archive, chain: Chain, roots: Sequence[x509.Certificate] | None) -> Verification:
+def _verify_blocks_and_rounds(archive: Archive, chain: Chain, roots: Sequence[x509.Certificate] | None) -> Verification:
+    """Validate an intact export's blocks and root certificates, then recompute its task's rounds."""
     about, blocks = archive.about, 0
     findings, names = _check_contents(archive), archive.names("blocks")
     try:
@@ -142,6 +143,7 @@ def _check_contents(archive: Archive) -> list[Finding]:
 
 
 def _check_roots(archive: Archive, chain: Chain, trusted: Sequence[x509.Certificate] | None) -> list[Finding]:
+    """Return findings if an export's root certificates differ from the channel's, or from the trusted ones."""
     own, listed = root_certificates(chain.roots), archive.names("certificates")
     findings = [
         Finding("certificate", Path(name).stem, "these are not the channel's root certificates", name)
@@ -152,6 +154,7 @@ def _check_roots(archive: Archive, chain: Chain, trusted: Sequence[x509.Certific
 
 
 def _recompute_rounds(archive: Archive, ledger: FLLedger) -> Recomputed:
+    """Unpack an export's blobs into a temporary store, and recompute its task's rounds from them."""
     with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
         store, findings = BlobStore(Path(folder) / "blobs"), []
         for name in filter(_BLOB.fullmatch, archive.members):

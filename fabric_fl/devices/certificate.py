@@ -26,19 +26,19 @@ _END = datetime.datetime(2120, 1, 1, tzinfo=datetime.UTC)
 
 
 def ensure_certificate(folder: Path, host: str) -> str:
-    """Make sure that the service's certificate names this host; return the root certificate in PEM.
+    """Issue the device service's TLS certificate anew unless it names this host; return the root's PEM.
 
     Args:
         folder: The folder with the keys and certificates.
         host: The host name or IP address at which devices call the service.
     """
-    root, root_key = _root(folder)
-    hosts = _hosts(folder / CERTIFICATE)
+    root, root_key = _load_or_create_root(folder)
+    hosts = _subject_alternative_names(folder / CERTIFICATE)
     name = alternative_name(host)
     if name not in hosts:
         key = ec.generate_private_key(ec.SECP256R1())
         certificate = (
-            _builder("fabric-fl devices", root.subject, key.public_key())
+            _certificate_builder("fabric-fl devices", root.subject, key.public_key())
             .add_extension(x509.SubjectAlternativeName([*hosts, name]), critical=False)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
@@ -51,14 +51,14 @@ def ensure_certificate(folder: Path, host: str) -> str:
     return certificate_pem(root).decode()
 
 
-def _root(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
-    """Return the root certificate and its key, which the first call makes."""
+def _load_or_create_root(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
+    """Return the device service's root CA certificate and its key, creating them on first use."""
     file = folder / ROOT
     if not file.exists():
         new_key = ec.generate_private_key(ec.SECP256R1())
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "fabric-fl devices' root")])
         certificate = (
-            _builder("fabric-fl devices' root", name, new_key.public_key())
+            _certificate_builder("fabric-fl devices' root", name, new_key.public_key())
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(key_usage(key_cert_sign=True, crl_sign=True), critical=True)
             .sign(new_key, hashes.SHA256())
@@ -70,7 +70,8 @@ def _root(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
     return x509.load_pem_x509_certificate(content), key
 
 
-def _builder(name: str, issuer: x509.Name, key: ec.EllipticCurvePublicKey) -> x509.CertificateBuilder:
+def _certificate_builder(name: str, issuer: x509.Name, key: ec.EllipticCurvePublicKey) -> x509.CertificateBuilder:
+    """Start an X.509 certificate with a subject, issuer, public key and the fixed validity period."""
     return (
         x509.CertificateBuilder()
         .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]))
@@ -83,7 +84,7 @@ def _builder(name: str, issuer: x509.Name, key: ec.EllipticCurvePublicKey) -> x5
     )
 
 
-def _hosts(certificate: Path) -> list[x509.GeneralName]:
+def _subject_alternative_names(certificate: Path) -> list[x509.GeneralName]:
     if not certificate.exists():
         return []
     parsed = x509.load_pem_x509_certificate(certificate.read_bytes())

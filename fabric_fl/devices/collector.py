@@ -84,6 +84,6 @@ class RoundCollector:
         return 2 * max(self.register.number, self.least)
 
     def close(self) -> None:
-        """Stop listening."""
+        """Stop the HTTPS service for devices, and close their register."""
         self.service.close()
         self.register.close()

@@ -14,7 +14,7 @@ from fabric_fl.tabular.local_table import needs_log_error
 
 
 def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[str, Any]]:
-    """Return the column descriptions for `fl_device.table`, with the target last.
+    """Convert a task's data specification to the column descriptions that devices use, with the target last.
 
     Args:
         data: The task's data specification, as text.
@@ -28,10 +28,11 @@ def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[st
         raise needs_log_error()
     target = terms.schema.column(terms.schema.target)
     reading = reading or ReadingOptions()
-    return [_column(terms, column, reading) for column in (*terms.schema.features, target)]
+    return [_describe_column(terms, column, reading) for column in (*terms.schema.features, target)]
 
 
-def _column(terms: DataSpec, column: Column, reading: ReadingOptions) -> dict[str, Any]:
+def _describe_column(terms: DataSpec, column: Column, reading: ReadingOptions) -> dict[str, Any]:
+    """Return a column's description for devices: its accepted headers, missing values, and units or categories."""
     missing = missing_words(column, terms.schema.missing)
     names = (column.name, *column.aliases)
     fields: dict[str, Any] = {"name": column.name, "kind": column.kind, "flagged": column.flagged}

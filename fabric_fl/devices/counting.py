@@ -1,4 +1,4 @@
-"""Collect a task's initial counts from an organisation's devices.
+"""Collect histograms from an organisation's devices, for the counts that precede a task.
 
 Each device sends a histogram of each column. The organisation adds them up and treats the total like its own table, so
 the same rules protect small counts before anything is sent.
@@ -39,13 +39,13 @@ class DeviceTable(OwnTable):
         columns_of(data, self.reading)
 
     def one_answer(self, data: str) -> None:
-        """Return None: it is normal for a single machine to have only one value of the target."""
+        """Return None, so that nobody is warned of a constant target: that is normal for a single machine."""
 
     def parts(self, schema: Schema) -> tuple[Table, Table | None]:
         """Collect the devices' counts, and return a table with the same histograms, and no held-out table."""
         data = DataSpec(schema).to_text()
         work = {"kind": "counts", "columns": columns_of(data, self.reading)}
-        size = sum(map(_width, schema.columns))
+        size = sum(map(_histogram_length, schema.columns))
         poll_until(lambda: self._collector.can_begin("counting", work), _POLL_S)
         self._collector.open(Round(H("fl/devices/v1", data), "counting", work, b"", "", size, 0, MAX_COUNT, 1))
         while (ended := self._collector.end_if_complete()) is None:
@@ -68,17 +68,18 @@ class DeviceTable(OwnTable):
 def table_of(schema: Schema, counts: Counts) -> Table:
     """Return a synthetic table whose histograms are `counts`, the sum of what all devices sent."""
     columns = (*schema.features, schema.column(schema.target))  # in the devices' order
-    parts = np.split(counts, np.cumsum([_width(column) for column in columns])[:-1])
-    values = {column.name: _values(column, part) for column, part in zip(columns, parts, strict=True)}
+    parts = np.split(counts, np.cumsum([_histogram_length(column) for column in columns])[:-1])
+    values = {column.name: _values_from_histogram(column, part) for column, part in zip(columns, parts, strict=True)}
     return Table(schema, values, np.arange(1, int(parts[0].sum()) + 1))
 
 
-def _width(column: Column) -> int:
+def _histogram_length(column: Column) -> int:
+    """Return the length of a column's histogram: one count of missing values, and one for each bin or category."""
     return 1 + (len(column.answers) or CELLS)
 
 
-def _values(column: Column, counts: Counts) -> Integers:
-    """Return values that have these counts: first those that are missing, then each cell's middle or each level."""
+def _values_from_histogram(column: Column, counts: Counts) -> Integers:
+    """Synthesise a column with this histogram: missing values first, then each bin's midpoint or each category."""
     if isinstance(column, Number):
         low, high = column.bounds
         bin_values = np.rint((2 * np.arange(CELLS) + 1) * ((high - low) / (2 * CELLS))).astype(np.int64) + low

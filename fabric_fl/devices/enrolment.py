@@ -24,7 +24,7 @@ def add_device(folder: Path, name: str, url: str, file: Path) -> None:
     Raises:
         DeviceError: Name or address are not valid, there is such a device, or a file cannot be written.
     """
-    host = _host(url)
+    host = _parse_https_host(url)
     with Register(folder) as register:
         secret = register.add(name)
         try:
@@ -37,7 +37,8 @@ def add_device(folder: Path, name: str, url: str, file: Path) -> None:
             ) from error
 
 
-def _host(url: str) -> str:
+def _parse_https_host(url: str) -> str:
+    """Return the host name of a plain https:// address; raise `DeviceError` for any other URL."""
     try:
         parts = urlsplit(url)
         surplus = (parts.path.strip("/"), parts.query, parts.fragment, parts.username)

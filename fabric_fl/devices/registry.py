@@ -52,7 +52,7 @@ class Device:
     share: float = 0.0
 
     def silent(self, now: float) -> bool:
-        """Return whether the device has not called for a day."""
+        """Return whether the device has not contacted the service for more than a day, or ever."""
         return self.seen is None or now - self.seen > DAY_S
 
 
@@ -127,31 +127,31 @@ class Register:
         if not _NAME.fullmatch(name):
             raise DeviceError(f"{name!r} is not a device's name", code="FL-DEVICE-NAME")
         secret = secrets.token_hex(32)
-        with self._writing() as base:
+        with self._write_transaction() as base:
             try:
-                base.execute("insert into devices (name, secret) values (?, ?)", (name, _digest(secret)))
+                base.execute("insert into devices (name, secret) values (?, ?)", (name, _sha256_of_secret(secret)))
             except sqlite3.IntegrityError:
                 raise DeviceError(f"there is a device {name} already", code="FL-DEVICE-EXISTS") from None
         return secret
 
     def remove(self, name: str) -> None:
         """Remove a device. The service rejects it from its next request on."""
-        with self._writing() as base:
+        with self._write_transaction() as base:
             if not base.execute("delete from devices where name = ?", (name,)).rowcount:
                 raise DeviceError(f"there is no device {name}", code="FL-DEVICE-UNKNOWN")
 
     def recognises(self, name: str, secret: str) -> bool:
         """Return whether `secret` is the device's secret, in constant time even for an unknown device."""
         known = self._devices().get(name)
-        return hmac.compare_digest(bytes(32) if known is None else known.secret, _digest(secret))
+        return hmac.compare_digest(bytes(32) if known is None else known.secret, _sha256_of_secret(secret))
 
     @property
     def number(self) -> int:
-        """How many devices there are."""
+        """The number of registered devices."""
         return len(self._devices())
 
     def hear(self, name: str, examples: int, problem: str | None = None) -> None:
-        """Note a device's call in memory; `write` saves it."""
+        """Note in memory that a device has polled, with its example count and any error code; `write` saves this."""
         with self._lock:
             if known := self._devices().get(name):
                 known.seen, known.examples = time.time(), examples
@@ -169,7 +169,7 @@ class Register:
             }
 
     def write(self) -> None:
-        """Save the calls that `hear` has noted since the last write."""
+        """Save to the database the devices' contact times, example counts and errors that have changed in memory."""
         with self._lock:
             if self._unsaved_calls:
                 rows = [
@@ -177,13 +177,13 @@ class Register:
                     for name, known in self._devices().items()
                     if name in self._unsaved_calls
                 ]
-                with self._writing() as base:
+                with self._write_transaction() as base:
                     base.executemany("update devices set seen = ?, examples = ?, problem = ? where name = ?", rows)
                 self._unsaved_calls.clear()
 
     def record(self, round_id: str, task: str, waited_for: int, shares: Mapping[str, int]) -> None:
-        """Replace the stored last round with this one. `shares` has each device's number of examples."""
-        with self._writing() as base:
+        """Store a summary of the devices' finished round, replacing the last. `shares` has each one's example count."""
+        with self._write_transaction() as base:
             base.execute("delete from rounds")
             base.execute("delete from shares")
             row = (round_id, task, time.time(), waited_for, sum(shares.values()))
@@ -191,7 +191,7 @@ class Register:
             base.executemany("insert into shares values (?, ?, ?)", [(round_id, *share) for share in shares.items()])
 
     def devices(self) -> list[Device]:
-        """Return all devices by name."""
+        """Return all registered devices, with their last contact and share of the last round, sorted by name."""
         self.write()
         with self._lock, _database_errors(self._folder):
             rows = self._database.execute(
@@ -236,7 +236,8 @@ class Register:
             return self._known
 
     @contextmanager
-    def _writing(self) -> Iterator[sqlite3.Connection]:
+    def _write_transaction(self) -> Iterator[sqlite3.Connection]:
+        """Context manager for a locked database transaction, after which the cached devices are reloaded."""
         with self._lock, _database_errors(self._folder), self._database:
             yield self._database
             self._version = -1  # data_version changes only when another connection writes.
@@ -247,12 +248,13 @@ def _natural_sort_key(name: str) -> list[tuple[int, str]]:
     return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split("([0-9]+)", name)]
 
 
-def _digest(secret: str) -> bytes:
+def _sha256_of_secret(secret: str) -> bytes:
     return hashlib.sha256(secret.encode()).digest()
 
 
 @contextmanager
 def _database_errors(folder: Path) -> Iterator[None]:
+    """Context manager that turns SQLite and OS errors into a `DeviceError` about the register of devices."""
     try:
         yield
     except (sqlite3.Error, OSError) as error:

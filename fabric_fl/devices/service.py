@@ -127,13 +127,13 @@ class Service:
         self.patience_s = 20.0
         """Seconds that an upload waits for a free slot, before the device is asked to retry later."""
         self._adding = threading.Lock()  # held while the open round or its sums change
-        self._socket = _listen(listen)
+        self._socket = _open_listening_socket(listen)
         config = webserver.configuration(
             Starlette(
                 routes=[
-                    Route("/v1/work", self._work),
-                    Route("/v1/models/{digest}", self._model),
-                    Route("/v1/updates/{round}", self._update, methods=["PUT"]),
+                    Route("/v1/work", self._handle_work_request),
+                    Route("/v1/models/{digest}", self._handle_model_download),
+                    Route("/v1/updates/{round}", self._handle_update_upload, methods=["PUT"]),
                 ]
             ),
             ssl_certfile=self._certificate,
@@ -143,7 +143,7 @@ class Service:
         raise_open_file_limit()  # Each device's connection needs a file descriptor.
         self._tls, self._stamp = config.ssl, self._certificate.stat().st_mtime_ns
         self._server = _Server(config)
-        self._thread = threading.Thread(target=self._run, name="devices", daemon=True)
+        self._thread = threading.Thread(target=self._run_event_loop, name="devices", daemon=True)
         self._thread.start()
 
     @property
@@ -157,12 +157,12 @@ class Service:
         self._expected = work
 
     def open(self, round_: Round) -> None:
-        """Ask devices for updates from now on."""
+        """Open a training round: give polling devices its work, and accept their updates."""
         with self._adding:
             self._round = round_
 
     def end(self) -> None:
-        """Take no more updates for the round."""
+        """End the open round, so that the service accepts no more updates from devices."""
         with self._adding:
             self._round = None
 
@@ -174,15 +174,17 @@ class Service:
         self._stamp = stamp
 
     def close(self) -> None:
-        """Stop listening."""
+        """Stop the HTTPS server for devices, and close its socket."""
         self._server.should_exit = True
         self._thread.join(timeout=10)
         self._socket.close()
 
-    def _run(self) -> None:
+    def _run_event_loop(self) -> None:
+        """Run the HTTPS server's asyncio event loop until the server stops."""
         asyncio.run(self._serve())
 
     async def _serve(self) -> None:
+        """Serve devices' HTTPS requests until shutdown, while a background task saves the register."""
         keeping = asyncio.create_task(self._save_periodically())
         await self._server.serve(sockets=[self._socket])
         keeping.cancel()
@@ -197,17 +199,18 @@ class Service:
             except (DeviceError, OSError) as error:
                 logger.warning("%s", error)
 
-    def _device(self, request: Request) -> str | None:
+    def _authenticate_device(self, request: Request) -> str | None:
         """Authenticate a request, and return the device's name; None if the credentials are wrong."""
         scheme, _, credentials = request.headers.get("authorization", "").partition(" ")
         name, _, secret = credentials.partition(":")
         return name if scheme == "Bearer" and self._register.recognises(name, secret) else None
 
-    async def _work(self, request: Request) -> Response:
-        name = self._device(request)
+    async def _handle_work_request(self, request: Request) -> Response:
+        """Answer a device's poll with the open round's work, or tell it to wait."""
+        name = self._authenticate_device(request)
         if name is None:
             return _UNKNOWN
-        examples = _count(request.query_params.get("examples", ""))
+        examples = _parse_example_count(request.query_params.get("examples", ""))
         if examples is None:
             return JSONResponse({"error": "examples is a whole number"}, 422)
         self._register.hear(name, examples, request.query_params.get("problem"))
@@ -217,10 +220,11 @@ class Service:
         answer: dict[str, Any] = {"state": "wait"}
         if self._expected is not None:
             answer["task"] = dict(self._expected)
-        return JSONResponse(answer, headers=self._later())
+        return JSONResponse(answer, headers=self._retry_after_header())
 
-    async def _model(self, request: Request) -> Response:
-        if self._device(request) is None:
+    async def _handle_model_download(self, request: Request) -> Response:
+        """Send the open round's model to an authenticated device, resuming from a byte range if asked."""
+        if self._authenticate_device(request) is None:
             return _UNKNOWN
         round_ = self._round
         if round_ is None or request.path_params["digest"] != round_.digest:
@@ -235,8 +239,9 @@ class Service:
         parts = _chunks(memoryview(round_.model)[first:])
         return StreamingResponse(parts, 200 if start is None else 206, headers, "application/octet-stream")
 
-    async def _update(self, request: Request) -> Response:
-        name = self._device(request)
+    async def _handle_update_upload(self, request: Request) -> Response:
+        """Receive and check a device's update for the open round, and add it to the round's sums."""
+        name = self._authenticate_device(request)
         if name is None:
             return _UNKNOWN
         round_ = self._round
@@ -244,7 +249,7 @@ class Service:
             return _OVER
         if name in round_.shares:
             return _COUNTED
-        examples = _count(request.headers.get("x-examples", ""))
+        examples = _parse_example_count(request.headers.get("x-examples", ""))
         if not examples:
             return JSONResponse({"error": "X-Examples is a number from 1"}, 422)
         if request.headers.get("content-length") != str(4 * round_.size):
@@ -253,7 +258,7 @@ class Service:
             async with asyncio.timeout(self.patience_s):  # The device keeps its update, and can retry.
                 await self._bodies.acquire()
         except TimeoutError:
-            return JSONResponse({"error": "busy"}, 503, headers=self._later(self.patience_s))
+            return JSONResponse({"error": "busy"}, 503, headers=self._retry_after_header(self.patience_s))
         try:
             async with asyncio.timeout(_BODY_TIMEOUT_S + 4 * round_.size / _MIN_BYTES_PER_S):
                 body = await _read_body(request, 4 * round_.size)
@@ -261,10 +266,12 @@ class Service:
             return JSONResponse({"error": "the update is incomplete"}, 408)
         finally:
             self._bodies.release()
-        return self._add(round_, name, examples, np.frombuffer(body, "<i4"))
+        return self._add_update(round_, name, examples, np.frombuffer(body, "<i4"))
 
-    def _add(self, round_: Round, name: str, examples: int, values: np.ndarray[Any, np.dtype[np.int32]]) -> Response:
-        """Count an update, unless the round has ended meanwhile or the device has sent it twice at once."""
+    def _add_update(
+        self, round_: Round, name: str, examples: int, values: np.ndarray[Any, np.dtype[np.int32]]
+    ) -> Response:
+        """Add a device's update to the round's sums, unless it is invalid, a duplicate, or the round has ended."""
         if len(values) != round_.size:
             return JSONResponse({"error": f"an update has {4 * round_.size} bytes"}, 413)
         if int(values.max(initial=0)) > round_.bound or int(values.min(initial=0)) < -round_.bound:
@@ -280,7 +287,7 @@ class Service:
                 round_.shares[name] = weight
         return _COUNTED
 
-    def _later(self, seconds: float | None = None) -> dict[str, str]:
+    def _retry_after_header(self, seconds: float | None = None) -> dict[str, str]:
         """Return a Retry-After header with jitter, so that devices that started together do not call together."""
         if seconds is None:
             seconds = min(_LONGEST_WAIT_S, max(2.0, self._register.number / _CALLS_A_SECOND))
@@ -291,6 +298,7 @@ class _Server(uvicorn.Server):
     """A uvicorn server that aborts its connections on shutdown, because devices retry."""
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        """Abort all open connections, and then shut the uvicorn server down."""
         for connection in list(self.server_state.connections):
             if connection.transport is not None:
                 connection.transport.abort()
@@ -317,12 +325,12 @@ async def _read_body(request: Request, size: int) -> bytearray:
     return body
 
 
-def _count(text: str) -> int | None:
+def _parse_example_count(text: str) -> int | None:
     """Parse a number of examples; return None if the text is not a number or is too large."""
     return int(text) if re.fullmatch("[0-9]{1,16}", text) and int(text) <= _MAX_EXAMPLES else None
 
 
-def _listen(address: str) -> socket.socket:
+def _open_listening_socket(address: str) -> socket.socket:
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
     if not host or not re.fullmatch("[0-9]{1,5}", port) or int(port) > 65535:

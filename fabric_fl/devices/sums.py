@@ -48,7 +48,7 @@ class ClippedSums:
         self.weight += weight
 
     def total(self) -> npt.NDArray[np.int64]:
-        """Return the exact sum."""
+        """Return the exact weighted sum of all added vectors, without clipping, as int64."""
         return np.asarray(sum(self._totals.values(), np.zeros(self._size, np.int64)))
 
     def mean(self) -> npt.NDArray[np.float64]:

@@ -82,7 +82,7 @@ class DeviceTrainer:
         return self._collector.service.address
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse a model that devices do not train, then wait until enough of them have data that fits."""
+        """Reject a model that devices cannot train, then wait until enough devices have suitable data."""
         poll_until(lambda: self.answers_at_once(task, model), _POLL_S)
         require_max_examples(self.num_examples(task), task.max_examples)
 
@@ -110,7 +110,7 @@ class DeviceTrainer:
                 return False
             if self._reuse_mean():
                 return True
-            self._begin(task, model)
+            self._open_device_round(task, model)
         ended = self._collector.end_if_complete()
         if ended is not None:
             self._save_mean(ended)
@@ -128,25 +128,26 @@ class DeviceTrainer:
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Measure a model on the organisation's own holdout."""
-        return self._own().evaluate(task, model)
+        return self._holdout_trainer().evaluate(task, model)
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
-        """Return the gradient of the holdout's mean loss by each weight."""
-        return self._own().holdout_gradient(task, model)
+        """Return the gradient of the mean loss on the held-out examples with respect to the model's weights."""
+        return self._holdout_trainer().holdout_gradient(task, model)
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[npt.NDArray[Any], npt.NDArray[Any]]:
         """Return the model's predictions for the held-out examples, and their labels."""
-        return self._own().holdout_answers(task, model)
+        return self._holdout_trainer().holdout_answers(task, model)
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
-        """Count the examples that `evaluate` measures on."""
-        return self._own().holdout_examples(task, model)
+        """Return the number of the organisation's held-out examples, on which models are evaluated."""
+        return self._holdout_trainer().holdout_examples(task, model)
 
     def close(self) -> None:
-        """Stop listening. Devices keep polling, and so reach the next process."""
+        """Stop the HTTPS service for devices. They keep polling, and so find it again when it restarts."""
         self._collector.close()
 
-    def _own(self) -> NumpyTrainer:
+    def _holdout_trainer(self) -> NumpyTrainer:
+        """Return the local trainer that evaluates on held-out records; raise `DataError` if there are none."""
         if self._holdout is None:
             raise DataError(
                 "devices keep their data, and this organisation has no file of held-out records",
@@ -156,12 +157,16 @@ class DeviceTrainer:
         return self._holdout
 
     def _work_for(self, task: TrainingTask, model: ModelBlob) -> dict[str, Any]:
+        """Return the training settings to send to devices for a task, cached for the latest task."""
         if self._work is None or self._work[0] != task:
-            self._work = (task, _work(task, model, self.table.reading))
+            self._work = (task, _device_training_settings(task, model, self.table.reading))
         return self._work[1]
 
     def _reuse_mean(self) -> bool:
-        """Reuse another task's mean for the same work if too few devices have changed; return whether it did."""
+        """Reuse the mean update that devices computed for identical work in another task; return whether it did.
+
+        The mean is reused if too few devices have changed since.
+        """
         ready = self._collector.register.ready()
         for other in sorted(self._folder.glob(f"*/{self._path.name}")):
             terms = other.with_suffix(".json").read_text(encoding="utf-8")
@@ -174,8 +179,8 @@ class DeviceTrainer:
                 return True
         return False
 
-    def _begin(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Open the devices' round, with the same weight cap as before a restart."""
+    def _open_device_round(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Open a training round for the devices. After a restart, it keeps the earlier cap on a device's weight."""
         blob, terms = encode(model), self._path.with_suffix(".json")
         if terms.exists():
             most = json.loads(terms.read_text(encoding="utf-8"))["most"]
@@ -190,7 +195,7 @@ class DeviceTrainer:
         )
 
     def _save_mean(self, ended: Round) -> None:
-        """Save the round's mean, and delete the means of older rounds."""
+        """Save the mean of the devices' updates in a finished round to a file, and delete those of older rounds."""
         mean = ended.sums.mean()
         mean *= 2.0**-F
         content = np.concatenate([[sum(ended.shares.values())], mean]).astype("<f8", copy=False)
@@ -203,7 +208,7 @@ class DeviceTrainer:
             path.with_suffix(".json").unlink(missing_ok=True)
 
 
-def _work(task: TrainingTask, model: ModelBlob, reading: ReadingOptions | None) -> dict[str, Any]:
+def _device_training_settings(task: TrainingTask, model: ModelBlob, reading: ReadingOptions | None) -> dict[str, Any]:
     """Return the settings of a task that a device needs for training.
 
     Raises:
@@ -223,5 +228,5 @@ def _work(task: TrainingTask, model: ModelBlob, reading: ReadingOptions | None) 
 
 
 def _weight_cap(examples: dict[str, int]) -> int:
-    """Return the largest number of examples for which one device may count."""
+    """Return the largest weight (example count) that one device may have: a multiple of the devices' median."""
     return int(statistics.median(examples.values()) * _MAX_WEIGHT_FACTOR) if examples else 0

@@ -18,7 +18,7 @@ HOST_AND_PORT = rf"(?=[^:]{{1,253}}:){_LABEL}(\.{_LABEL})*:(0|[1-9][0-9]{{0,4}})
 
 
 def address_rule(text: str) -> str:
-    """Return an explanation if an address has an underscore or is IPv6, two common mistakes; otherwise ""."""
+    """Explain why an address is invalid if its host has an underscore or is IPv6; otherwise return ""."""
     host = text.rpartition(":")[0]
     if "_" in host:
         return (
@@ -95,7 +95,7 @@ class Consortium:
 
     @classmethod
     def default(cls, organisations: int = 3) -> Self:
-        """Org1MSP, Org2MSP, … on this machine, 10 ports apart, from Fabric's customary 7050 on."""
+        """Return the default consortium: Org1MSP, Org2MSP, … on localhost, 10 ports apart from Fabric's usual 7050."""
         return cls(
             organisations=tuple(
                 Organisation(
@@ -112,6 +112,7 @@ class Consortium:
 
     @property
     def msp_ids(self) -> tuple[str, ...]:
+        """The MSP IDs of all member organisations."""
         return tuple(organisation.msp_id for organisation in self.organisations)
 
     @property
@@ -122,7 +123,7 @@ class Consortium:
         )
 
     def addresses(self) -> dict[str, Address]:
-        """Every address that something listens on, by the field that gives it."""
+        """Return the address of every peer, orderer, CA and chaincode process, keyed by its configuration field."""
         listed = {f"orderers[{index}]": address for index, address in enumerate(self.orderers)}
         for organisation in self.organisations:
             listed |= {
@@ -155,6 +156,7 @@ class Consortium:
         return self._with_free_ports(lambda address: not is_free(address.host, address.port))
 
     def _with_free_ports(self, wanted: Callable[[Address], bool]) -> Self:
+        """Return a copy of the consortium in which each address that `wanted` selects has a free port."""
         ports = iter(free_ports(sum(map(wanted, self.addresses().values()))))
 
         def place(address: Address) -> Address:
@@ -176,11 +178,12 @@ class Consortium:
         )
 
     def to_json(self) -> dict[str, Any]:
+        """Return the consortium's settings as a dictionary that can be stored as JSON."""
         return dataclasses.asdict(self)
 
     @classmethod
     def from_json(cls, record: dict[str, Any]) -> Self:
-        """Read what `to_json` wrote."""
+        """Build a consortium from the dictionary that `to_json` returns."""
         return cls(
             **{
                 **record,

@@ -1,4 +1,4 @@
-"""Reading consortium.yaml, the only file that an operator edits."""
+"""Read and validate consortium.yaml, the file in which an operator describes the network."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ _RESERVED_NAMES = {"devnet", "fabric", "logs", "orderer"}  # directories of .net
 
 
 def load_consortium(path: Path) -> Consortium:
-    """Read and check the file at `path`.
+    """Read and validate the consortium.yaml file at `path`.
 
     Raises:
         ConsortiumError: The file is invalid. The message names file, line and field.
     """
-    return _consortium(load(path, ConsortiumError))
+    return _parse_consortium(load(path, ConsortiumError))
 
 
 def read_consortium(text: str) -> Consortium:
@@ -50,10 +50,10 @@ def read_consortium(text: str) -> Consortium:
     Raises:
         ConsortiumError: The text is invalid. The message names line and field.
     """
-    return _consortium(loads(text, "consortium.yaml", ConsortiumError))
+    return _parse_consortium(loads(text, "consortium.yaml", ConsortiumError))
 
 
-def _consortium(document: Field) -> Consortium:
+def _parse_consortium(document: Field) -> Consortium:
     fields = document.mapping(
         ("schema", "channel", "organisations"), ("orderers", "chaincode", "endorsement", "batch", "fabric")
     )
@@ -63,16 +63,16 @@ def _consortium(document: Field) -> Consortium:
     if "chaincode" in fields:
         optional["chaincode"] = fields["chaincode"].string(CHAINCODE_NAME, "a chaincode name")
     if "endorsement" in fields:
-        optional["endorsement"] = _endorsement(fields["endorsement"])
+        optional["endorsement"] = _parse_endorsement_policy(fields["endorsement"])
     if "batch" in fields:
-        optional["batch"] = _batch(fields["batch"])
+        optional["batch"] = _parse_block_batch_settings(fields["batch"])
     if "fabric" in fields:
-        optional["fabric"] = _versions(fields["fabric"])
+        optional["fabric"] = _parse_fabric_versions(fields["fabric"])
     addresses = _Addresses()
     if "orderers" in fields:
         optional["orderers"] = tuple(map(addresses.read, fields["orderers"].sequence(1, 5)))
     consortium = Consortium(
-        organisations=_organisations(fields["organisations"], addresses),
+        organisations=_parse_organisations(fields["organisations"], addresses),
         channel=fields["channel"].string(r"[a-z][a-z0-9.-]{0,248}", "a channel name in lower case"),
         **{"orderers": (), **optional},
     )
@@ -93,6 +93,7 @@ class _Addresses:
         self._seen: dict[Address, str] = {}
 
     def read(self, entry: Field) -> Address:
+        """Parse a host:port entry of consortium.yaml; reject one that is malformed or already in use in the file."""
         meaning = "host:port (port 0 for any free one)"
         text = entry.string(".*", meaning)
         if re.fullmatch(HOST_AND_PORT, text) is None:
@@ -109,7 +110,7 @@ class _Addresses:
         return address
 
 
-def _organisations(entries: Field, addresses: _Addresses) -> tuple[Organisation, ...]:
+def _parse_organisations(entries: Field, addresses: _Addresses) -> tuple[Organisation, ...]:
     organisations: list[Organisation] = []
     for entry in entries.sequence():
         fields = entry.mapping(("name", "msp_id", "peers", "ca", "chaincode"), ("orderers", "blobs"))
@@ -137,12 +138,12 @@ def _organisations(entries: Field, addresses: _Addresses) -> tuple[Organisation,
     return tuple(organisations)
 
 
-def _endorsement(entry: Field) -> str:
+def _parse_endorsement_policy(entry: Field) -> str:
     meaning = "majority, all, any or a signature policy such as AND('Org1MSP.peer', 'Org2MSP.peer')"
     return entry.string(rf"{'|'.join(_IMPLICIT)}|(AND|OR|OutOf)\(.{{1,4096}}\)", meaning)
 
 
-def _batch(entry: Field) -> Batch:
+def _parse_block_batch_settings(entry: Field) -> Batch:
     limits = {
         "max_messages": (1, 100_000),
         "max_bytes": (1024, _MAX_BYTES),
@@ -157,7 +158,7 @@ def _batch(entry: Field) -> Batch:
     return batch
 
 
-def _versions(entry: Field) -> Versions:
+def _parse_fabric_versions(entry: Field) -> Versions:
     fields = entry.mapping(("version", "ca"))
     versions = Versions(
         version=fields["version"].string(_VERSION, "a release of Fabric such as 3.1.5"),

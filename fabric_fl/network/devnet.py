@@ -35,7 +35,7 @@ class DevnetEngine:
     runtime = "native"
 
     def check(self, plan: Plan) -> None:
-        """Raise EngineError when devnet cannot run such a network."""
+        """Raise `EngineError` if the planned network needs something that devnet lacks, such as several orderers."""
         if plan.here:
             raise EngineError(
                 "devnet is one process for all organisations", remedy="Leave --org out, or choose --engine fabric."
@@ -51,7 +51,10 @@ class DevnetEngine:
     def programs(self, plan: Plan, home: Home) -> list[Program]:
         """Write devnet.json and return the devnet process."""
         config, defined = home.root / _CONFIG, _previous_definitions(plan, home)
-        text = json.dumps(render(plan, home, _chaincode(plan, defined), defined), indent=2, sort_keys=True) + "\n"
+        text = (
+            json.dumps(render(plan, home, _contract_definition(plan, defined), defined), indent=2, sort_keys=True)
+            + "\n"
+        )
         write_atomically(config, text, mode=PRIVATE)
         # devnet executes the contract itself, so nobody listens where Fabric's peers would reach it
         listens = {k: v for k, v in plan.consortium.addresses().items() if not k.endswith(".chaincode")}
@@ -71,7 +74,7 @@ class DevnetEngine:
     def bring_up(
         self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
     ) -> None:
-        """Make `wanted` run; devnet needs nothing else."""
+        """Start the wanted programs under the supervisor; devnet needs no further set-up."""
         supervisor.run(wanted)
 
 
@@ -90,7 +93,7 @@ class Definition:
     policy_changed: bool = False
 
 
-def _chaincode(plan: Plan, known: Mapping[str, Definition]) -> Definition:
+def _contract_definition(plan: Plan, known: Mapping[str, Definition]) -> Definition:
     """Return the contract's definition, with the next sequence number if its rules or policy have changed."""
     wanted, defined = package(plan.consortium.chaincode, rules_digest()).id, known.get(plan.consortium.chaincode)
     if defined is None:
@@ -118,7 +121,7 @@ def _previous_definitions(plan: Plan, home: Home) -> dict[str, Definition]:
 
 
 def render(plan: Plan, home: Home, chaincode: Definition, known: Mapping[str, Definition] = _NONE) -> dict[str, Any]:
-    """Return the configuration of the devnet process.
+    """Return the contents of devnet.json, which configures the embedded ledger's process.
 
     Args:
         plan: The network.
@@ -148,11 +151,12 @@ def render(plan: Plan, home: Home, chaincode: Definition, known: Mapping[str, De
         "endorsement": consortium.endorsement,
         "batch": consortium.to_json()["batch"],
         "execution": "organisation",
-        "chaincodes": _chaincodes(plan, chaincode, known),
+        "chaincodes": _chaincode_configs(plan, chaincode, known),
     }
 
 
-def _chaincodes(plan: Plan, own: Definition, known: Mapping[str, Definition]) -> list[dict[str, Any]]:
+def _chaincode_configs(plan: Plan, own: Definition, known: Mapping[str, Definition]) -> list[dict[str, Any]]:
+    """Return devnet's configuration of each chaincode: the fabric-fl contract, and any external ones."""
     consortium = plan.consortium
     addresses = {
         consortium.chaincode: {organisation.msp_id: _IN_PROCESS_ADDRESS for organisation in consortium.organisations}

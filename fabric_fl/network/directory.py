@@ -23,6 +23,7 @@ class Home:
 
     @classmethod
     def at(cls, path: str | Path) -> Home:
+        """Return the network directory at a path, which is made absolute."""
         return cls(Path(path).resolve())
 
     @classmethod
@@ -42,20 +43,23 @@ class Home:
         return self.root / "programs.txt"
 
     def program_folders(self) -> list[str]:
-        """Return the folders that `programs` lists; none if the file does not exist."""
+        """Return the folders in which Fabric's programs were found at the last `network up`; empty if unrecorded."""
         listed = self.programs.read_text(encoding="utf-8") if self.programs.exists() else ""
         return [folder for folder in listed.split(os.pathsep) if folder]
 
     @property
     def logs(self) -> Path:
+        """Path of the folder with the log files of the network's processes."""
         return self.root / "logs"
 
     @property
     def supervisor_config(self) -> Path:
+        """Path of the network's supervisord.conf."""
         return self.root / "supervisord.conf"
 
     @property
     def supervisor_socket(self) -> Path:
+        """Path of supervisord's Unix socket: in the network's directory, or elsewhere if that path is too long."""
         in_home = self.root / "supervisor.sock"
         if len(os.fsencode(in_home)) <= _LONGEST_SOCKET_PATH:
             return in_home
@@ -63,6 +67,7 @@ class Home:
         return private_directory() / f"{name}.sock"
 
     def organisation(self, name: str) -> Path:
+        """Return the path of an organisation's profile folder in the network's directory."""
         return self.root / name
 
     def command(self, *words: str) -> str:
@@ -72,7 +77,7 @@ class Home:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Let one `up`, `down` or `restart` at a time work on this network."""
+        """Hold a file lock, so that only one `up`, `down` or `restart` at a time changes this network."""
         self.root.mkdir(parents=True, exist_ok=True, mode=0o700)
         with (self.root / ".lock").open("w") as lock:
             portability.lock(lock, wait=True)

@@ -36,15 +36,15 @@ class Engine(Protocol):
     runtime: str
 
     def check(self, plan: Plan) -> None:
-        """Raise EngineError when this engine cannot run such a network."""
+        """Raise `EngineError` if this ledger engine cannot run the planned network."""
 
     def programs(self, plan: Plan, home: Home) -> list[Program]:
-        """Write the engine's configuration below `home` and return what must run."""
+        """Write the ledger engine's configuration files into `home`, and return the processes that must run."""
 
     def bring_up(
         self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
     ) -> None:
-        """Start the programs that `programs` returned, in the engine's order, and report progress through `notify`."""
+        """Start the network's processes in the order that this ledger engine needs, reporting progress to `notify`."""
 
 
 def choose_engine(
@@ -78,7 +78,9 @@ def choose_engine(
     if not (missing := missing_programs(environ, home)):
         from fabric_fl.network.fabric.engine import FabricEngine
 
-        binaries = {each: path for each in _needed(environ) if (path := find_program(each, environ, home))}
+        binaries = {
+            each: path for each in _required_fabric_programs(environ) if (path := find_program(each, environ, home))
+        }
         where = f"its programs from {binaries['peer'].parent}"
         if runtime == "docker":
             return FabricEngine(binaries, runtime), f"Hyperledger Fabric in Docker containers, with {where}."
@@ -99,10 +101,10 @@ def choose_engine(
 
 def missing_programs(environ: Mapping[str, str], home: Home | None = None) -> list[str]:
     """Return the names of the programs that a Fabric network needs and that `find_program` does not find."""
-    return [name for name in _needed(environ) if find_program(name, environ, home) is None]
+    return [name for name in _required_fabric_programs(environ) if find_program(name, environ, home) is None]
 
 
-def _needed(environ: Mapping[str, str]) -> Sequence[str]:
+def _required_fabric_programs(environ: Mapping[str, str]) -> Sequence[str]:
     return CLIENT_PROGRAMS if environ.get("FABRIC_RUNTIME") == "docker" else FABRIC_PROGRAMS
 
 
@@ -114,10 +116,10 @@ def find_program(name: str, environ: Mapping[str, str], home: Home | None = None
     """
     from fabric_fl.network.fabric.install import installed
 
-    named = _folders(environ.get("FABRIC_BIN", ""))
+    named = _split_search_path(environ.get("FABRIC_BIN", ""))
     folders = [
         *(each for folder in named for each in (folder, folder / "bin")),
-        *_folders(environ.get("PATH", "")),
+        *_split_search_path(environ.get("PATH", "")),
         *(home.program_folders() if home is not None else ()),
         *filter(None, [installed(environ)]),
     ]
@@ -125,7 +127,7 @@ def find_program(name: str, environ: Mapping[str, str], home: Home | None = None
     return Path(path).absolute() if path else None
 
 
-def _folders(listed: str) -> list[Path]:
+def _split_search_path(listed: str) -> list[Path]:
     return [Path(folder) for folder in listed.split(os.pathsep) if folder]
 
 

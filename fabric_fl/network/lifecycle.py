@@ -41,6 +41,7 @@ class RunningNetwork:
 
     @property
     def consortium(self) -> Consortium:
+        """The network's organisations and channel settings, with all ports assigned."""
         return self.plan.consortium
 
     def profiles(self) -> list[Path]:
@@ -76,7 +77,7 @@ def up(
     here: Sequence[str] = (),
     any_ports: bool = False,
 ) -> RunningNetwork:
-    """Start what does not run yet, and return when every organisation's gateway endorses.
+    """Start the network's processes that are not running yet, and wait until it can endorse transactions.
 
     Args:
         consortium: The organisations and settings. For a port 0, the first `up` chooses a free port and keeps it.
@@ -107,7 +108,7 @@ def up(
     any_ports = any_ports and not here  # other machines know the ports
     chosen, notice = choose_engine(engine, environ, place)
     _check_chaincodes(consortium, chaincodes)
-    _check_here(consortium, here)
+    _check_local_organisations(consortium, here)
     requested = Plan(chosen.name, consortium, memory, tuple(chaincodes), runtime=chosen.runtime, here=tuple(here))
     chosen.check(requested)
     with place.locked():
@@ -155,7 +156,7 @@ def up(
 
 
 def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
-    """End exactly what `up` started and keep its state, unless `wipe` asks to delete it too.
+    """Stop the network's processes. Its ledger and keys are kept, unless `wipe` asks to delete them.
 
     Returns:
         Whether anything ran.
@@ -176,7 +177,7 @@ def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
 
 
 def status(home: str | Path = ".network") -> NetworkStatus:
-    """Return what runs and which gateways endorse.
+    """Return the state of the network's processes, and whether transactions are endorsed through each gateway.
 
     Raises:
         NoNetworkError: There is no network in `home`.
@@ -214,12 +215,13 @@ def log_command(name: str | None, home: str | Path = ".network", *, lines: int =
 
 
 def _program_of(plan: Plan, name: str) -> str:
-    """Return the program for a name. On devnet, the names of contract processes refer to devnet itself."""
+    """Return the supervised process that a name refers to; on devnet, a chaincode's name means devnet itself."""
     contracts = [f"{plan.consortium.chaincode}-{organisation.name}" for organisation in plan.consortium.organisations]
     return DEVNET if plan.engine == DEVNET and name in contracts else name
 
 
-def _check_here(consortium: Consortium, here: Sequence[str]) -> None:
+def _check_local_organisations(consortium: Consortium, here: Sequence[str]) -> None:
+    """Reject `--org` names that are not in the consortium, and ports left as 0 in a multi-machine network."""
     known = [
         *(organisation.name for organisation in consortium.organisations),
         *(["orderer"] if consortium.orderers else []),
@@ -236,6 +238,7 @@ def _check_here(consortium: Consortium, here: Sequence[str]) -> None:
 
 
 def _check_chaincodes(consortium: Consortium, chaincodes: Sequence[ExternalChaincode]) -> None:
+    """Reject `--chaincode` options that are malformed or name an unknown organisation."""
     names = {organisation.name for organisation in consortium.organisations}
     for external in chaincodes:
         given = f"--chaincode {external.name}@{external.organisation}={external.address}"
@@ -252,6 +255,7 @@ def _check_chaincodes(consortium: Consortium, chaincodes: Sequence[ExternalChain
 
 
 def _refuse_taken_ports(listens: Mapping[str, Address], movable: Collection[Address]) -> None:
+    """Raise `PortTakenError` if another process already uses a port on which the network must listen."""
     for what, address in listens.items():
         if not is_free(address.host, address.port):
             raise PortTakenError(

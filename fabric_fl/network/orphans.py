@@ -1,4 +1,4 @@
-"""Processes of a network that outlived their supervisord.
+"""Find and stop the processes of a network that have outlived their supervisord.
 
 Everything that a network starts inherits one environment variable that names the network's directory. A process that
 carries it belongs to that network and to no other, however its parents ended.
@@ -18,7 +18,7 @@ _VARIABLE = "FABRIC_FL_NETWORK_HOME"
 
 
 def mark(home: Home) -> dict[str, str]:
-    """Return the environment by which the network's processes are known."""
+    """Return the environment variable that tags a network's processes, so that orphans can be found later."""
     return {_VARIABLE: str(home.root)}
 
 
@@ -45,19 +45,20 @@ def find_marked(variable: str, value: str) -> list[int]:
 
 
 def end_marked(variable: str, value: str, grace_s: float) -> None:
-    """End all processes with this environment variable, as `end` does."""
+    """Stop all processes that have this environment variable: SIGTERM first, then SIGKILL after `grace_s`."""
     signalled = find_marked(variable, value)
-    _signal(signalled, signal.SIGTERM)
+    _send_signal(signalled, signal.SIGTERM)
 
     def remaining() -> list[int]:
         # a process that is ending has no environment any more, and still holds its ports
-        return [*find_marked(variable, value), *filter(_is_ending, signalled)]
+        return [*find_marked(variable, value), *filter(_is_process_exiting, signalled)]
 
     if not poll_until(lambda: not remaining(), 0.05, grace_s):
-        _signal(remaining(), signal.SIGKILL)
+        _send_signal(remaining(), signal.SIGKILL)
 
 
-def _is_ending(pid: int) -> bool:
+def _is_process_exiting(pid: int) -> bool:
+    """Return whether a process is exiting: /proc shows no environment for it, but it is not a zombie yet."""
     try:
         entry = Path(f"/proc/{pid}")
         state = (entry / "stat").read_text().rpartition(") ")[2][0]
@@ -66,7 +67,8 @@ def _is_ending(pid: int) -> bool:
         return False
 
 
-def _signal(pids: list[int], number: signal.Signals) -> None:
+def _send_signal(pids: list[int], number: signal.Signals) -> None:
+    """Send a signal to each process, ignoring those that have already ended."""
     for pid in pids:
         with suppress(ProcessLookupError):
             os.kill(pid, number)

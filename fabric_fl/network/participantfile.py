@@ -1,4 +1,4 @@
-"""participant.json: what an organisation's SDK needs beside its connection profile."""
+"""Write and update participant.json, which holds an organisation's SDK settings, such as the members' blob stores."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SEPARATORS = re.compile(r"[\s:,]*")
 
 
 def write_participant_files(home: Home, plan: Plan, notify: Callable[[str], None] = lambda _: None) -> None:
-    """Write each organisation's participant.json where it has none; in the others, add the stores of new members.
+    """Create each local organisation's participant.json, or add new members' blob stores to an existing one.
 
     Each organisation writes to its own blob store and knows, by operator's configuration, where the others' are. A
     bucket in consortium.yaml is where its owner writes, too. Relative paths are relative to the file. All else in a
@@ -52,7 +52,7 @@ def write_participant_files(home: Home, plan: Plan, notify: Callable[[str], None
 
 
 def _add_stores(path: Path, stores: Mapping[str, str], notify: Callable[[str], None]) -> None:
-    """Add those of the stores that a file lacks."""
+    """Add the members' blob store locations that a participant.json does not list yet."""
     try:
         known = ParticipantFile.load(path).stores
     except ProfileError as error:
@@ -98,6 +98,6 @@ def _value_spans(text: str) -> dict[str, tuple[int, int]]:
 
 
 def _skip_separators(text: str, position: int) -> int:
-    """Return where the next name or value begins, or the object ends."""
+    """Return the position in JSON text after any whitespace, commas and colons."""
     match = _SEPARATORS.match(text, position)
     return position if match is None else match.end()

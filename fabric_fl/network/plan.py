@@ -45,7 +45,7 @@ class Plan:
 
     @property
     def organisations(self) -> tuple[Organisation, ...]:
-        """The members whose part runs on this machine."""
+        """The member organisations whose nodes run on this machine."""
         return tuple(
             organisation
             for organisation in self.consortium.organisations
@@ -53,11 +53,12 @@ class Plan:
         )
 
     def to_json(self) -> dict[str, Any]:
+        """Return the network plan as a dictionary that can be stored as JSON."""
         return dataclasses.asdict(self)
 
     @classmethod
     def from_json(cls, record: dict[str, Any]) -> Self:
-        """Read what `to_json` wrote."""
+        """Build a network plan from the dictionary that `to_json` returns."""
         return cls(
             engine=record["engine"],
             consortium=Consortium.from_json(record["consortium"]),
@@ -70,7 +71,7 @@ class Plan:
 
 
 def resolve_ports(home: Home, requested: Plan) -> Plan:
-    """Return `requested` with every port decided, as earlier calls of `up` on this network decided them.
+    """Return the requested network plan with all ports assigned, reusing those of earlier starts.
 
     A network may change in three ways and stay the same network: its version of Fabric, more peers of an organisation,
     and its members. Members come and go where each organisation runs its own part; devnet takes new ones in.
@@ -80,11 +81,12 @@ def resolve_ports(home: Home, requested: Plan) -> Plan:
     """
     if not home.record.exists():
         return dataclasses.replace(requested, consortium=requested.consortium.resolved())
-    known, plan = _read(home)
+    known, plan = _read_stored_plans(home)
     if not _can_become(known, requested):
         difference = "; ".join(_differences(known, requested))
         raise NetworkChangedError(
-            f"{shown(home.root)} holds another network: {difference}", remedy=_remedy(home, known, requested)
+            f"{shown(home.root)} holds another network: {difference}",
+            remedy=_changed_network_remedy(home, known, requested),
         )
     decided = {organisation.name: organisation for organisation in plan.consortium.organisations}
     consortium = dataclasses.replace(
@@ -92,7 +94,9 @@ def resolve_ports(home: Home, requested: Plan) -> Plan:
         orderers=plan.consortium.orderers,
         fabric=requested.consortium.fabric or plan.consortium.fabric,
         organisations=tuple(
-            _extended(decided[organisation.name], organisation.peers) if organisation.name in decided else organisation
+            _with_added_peers(decided[organisation.name], organisation.peers)
+            if organisation.name in decided
+            else organisation
             for organisation in requested.consortium.organisations
         ),
     )
@@ -110,7 +114,7 @@ def _can_become(known: Plan, requested: Plan) -> bool:
     grown = dataclasses.replace(
         known.consortium,
         fabric=requested.consortium.fabric,
-        organisations=tuple(_extended(before[name], now[name].peers) for name in before if name in now),
+        organisations=tuple(_with_added_peers(before[name], now[name].peers) for name in before if name in now),
     )
     common = dataclasses.replace(
         requested.consortium, organisations=tuple(organisation for name, organisation in now.items() if name in before)
@@ -121,14 +125,14 @@ def _can_become(known: Plan, requested: Plan) -> bool:
     )
 
 
-def _extended(organisation: Organisation, peers: tuple[Address, ...]) -> Organisation:
-    """Return an organisation with the peers that follow its own in a longer list."""
+def _with_added_peers(organisation: Organisation, peers: tuple[Address, ...]) -> Organisation:
+    """Return an organisation with its peers kept, and the additional ones from a longer list appended."""
     return dataclasses.replace(organisation, peers=organisation.peers + peers[len(organisation.peers) :])
 
 
 def save(home: Home, requested: Plan, plan: Plan) -> None:
     """Store the requested and the resolved plan in network.json, unless they are unchanged."""
-    if home.record.exists() and _read(home) == (requested, plan):
+    if home.record.exists() and _read_stored_plans(home) == (requested, plan):
         return
     record = {"schema": _SCHEMA, "asked": requested.to_json(), "plan": plan.to_json()}
     write_atomically(home.record, json.dumps(record, indent=2, sort_keys=True) + "\n")
@@ -145,20 +149,21 @@ def load(home: Home) -> Plan:
             f"there is no network in {home.root}",
             remedy=f"Start one with {home.command('network', 'up')}, or pass its folder with --home.",
         )
-    return _read(home)[1]
+    return _read_stored_plans(home)[1]
 
 
 def load_requested(home: Home) -> Plan:
-    """Return what the last `up` of the network in `home` was asked for, before ports were decided.
+    """Return the network plan that the last `network up` requested, before free ports were assigned.
 
     Raises:
         NoNetworkError: There is none.
     """
     load(home)
-    return _read(home)[0]
+    return _read_stored_plans(home)[0]
 
 
-def _read(home: Home) -> tuple[Plan, Plan]:
+def _read_stored_plans(home: Home) -> tuple[Plan, Plan]:
+    """Read network.json, and return the requested plan and the plan with its ports assigned."""
     try:
         record = json.loads(home.record.read_text())
         if record["schema"] != _SCHEMA:
@@ -183,18 +188,22 @@ def _differences(known: Plan, requested: Plan) -> Iterator[str]:
         if name not in wanted:
             yield f"{name} ({member.msp_id}) is missing"
         else:
-            yield from _changed(f"{name}.", vars(member), vars(wanted[name]))
-    yield from _changed("", vars(before), vars(now) | {"organisations": before.organisations, "fabric": before.fabric})
-    yield from _changed("", vars(known), vars(requested) | {"consortium": before})
+            yield from _describe_changed_settings(f"{name}.", vars(member), vars(wanted[name]))
+    yield from _describe_changed_settings(
+        "", vars(before), vars(now) | {"organisations": before.organisations, "fabric": before.fabric}
+    )
+    yield from _describe_changed_settings("", vars(known), vars(requested) | {"consortium": before})
 
 
-def _changed(of: str, before: Mapping[str, object], now: Mapping[str, object]) -> Iterator[str]:
+def _describe_changed_settings(of: str, before: Mapping[str, object], now: Mapping[str, object]) -> Iterator[str]:
+    """Yield "NAME was OLD, now NEW" for each setting that differs between two dictionaries."""
     for name, value in before.items():
         if value != now[name]:
             yield f"{of}{name} was {_format_value(value)}, now {_format_value(now[name])}"
 
 
 def _format_value(value: object) -> str:
+    """Format a network setting's value for a message: a tuple or data class as a comma-separated list."""
     if isinstance(value, tuple):
         return ", ".join(map(str, value)) or "empty"
     if dataclasses.is_dataclass(value) and not isinstance(value, Address):
@@ -202,7 +211,8 @@ def _format_value(value: object) -> str:
     return str(value)
 
 
-def _remedy(home: Home, known: Plan, requested: Plan) -> str:
+def _changed_network_remedy(home: Home, known: Plan, requested: Plan) -> str:
+    """Return advice for an operator who requested settings that the existing network cannot adopt."""
     undo = "A network keeps the members and settings of its first `up`. Undo the change"
     if known.here:  # The directory holds a company's CA and keys, which the channel's other members rely on.
         return f"{undo}, then run {home.command('network', 'up')}."

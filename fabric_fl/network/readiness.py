@@ -20,7 +20,7 @@ _OTHER_MEMBERS = ("FL-CONFLICT", "FL-CONSORTIUM-OUTSIDE")
 def endorse_with_all(
     home: Home, consortium: Consortium, organisation: Organisation, without: Collection[str] = ()
 ) -> str:
-    """Return "" when the organisation's gateway had a transaction endorsed by all, else what went wrong.
+    """Ask all members to endorse a test proposal through one organisation's gateway; return the error, or "".
 
     The transaction, `consortium:Init`, is not submitted: endorsing it changes nothing. While the consortium's members
     on the ledger are others than those of the channel, the contract refuses it; then reading has to be endorsed by all.
@@ -48,7 +48,7 @@ def endorse_with_all(
 
 
 def probe(home: Home, plan: Plan) -> dict[str, str]:
-    """Return the result of `endorse_with_all` for each local organisation, by name."""
+    """Test endorsement through each local organisation's gateway; return its error, or "", by organisation."""
     with ThreadPoolExecutor(max(1, len(plan.organisations))) as pool:
         answers = pool.map(
             lambda organisation: endorse_with_all(home, plan.consortium, organisation), plan.organisations
@@ -57,7 +57,7 @@ def probe(home: Home, plan: Plan) -> dict[str, str]:
 
 
 def committed_definition(home: Home, plan: Plan) -> tuple[int, dict[str, bool]]:
-    """Return the sequence of the contract's definition and who has approved it; 0 and nobody if no gateway answers."""
+    """Return the chaincode definition's sequence number and its approvals; (0, {}) if no gateway answers."""
     from fabric_protos.peer.lifecycle import lifecycle_pb2
 
     from hlf.gateway import connect
@@ -90,7 +90,7 @@ def wait_until_ready(
     startup_error: Callable[[], str],
     notify: Callable[[str], None] = lambda _: None,
 ) -> None:
-    """Return when every gateway here had a transaction endorsed by all, except those that have yet to upgrade.
+    """Wait until all members, except those yet to upgrade, endorse a test proposal through each local gateway.
 
     Args:
         home: The network's directory.

@@ -15,32 +15,32 @@ class Runner(Protocol):
     """Starts, monitors and stops a network's programs."""
 
     def is_running(self) -> bool:
-        """Whether anything was started and not ended."""
+        """Return whether the network's processes have been started and not shut down."""
 
     def processes(self) -> list[ProcessStatus]:
         """Return the state of every program; none when the network is down."""
 
     def startup_error(self) -> str:
-        """Return a sentence about a program that ends as soon as it is started, "" while there is none."""
+        """Return an error message if one of the network's programs exits right after starting; otherwise ""."""
 
     def prepare(self, programs: Sequence[Program], notify: Callable[[str], None]) -> None:
         """Fetch what the programs need, such as images, and report progress through `notify`."""
 
     def run(self, programs: Sequence[Program]) -> None:
-        """Make exactly `programs` run."""
+        """Start those of `programs` that are not running, and stop the network's other programs."""
 
     def restart(self, name: str) -> None:
-        """End a program and start it again."""
+        """Stop one of the network's programs, and start it again."""
 
     def shutdown(self) -> None:
-        """End every program."""
+        """Stop all of the network's programs."""
 
     def log_command(self, name: str | None, lines: int, *, follow: bool) -> list[str]:
         """Return the command that prints the last lines of the programs' logs."""
 
 
 def runner_of(home: Home, runtime: str | None = None) -> Runner:
-    """Return what runs the network in `home`.
+    """Return the process manager, Docker Compose or supervisord, of the network in `home`.
 
     Args:
         home: The network's directory.

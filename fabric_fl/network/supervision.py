@@ -1,4 +1,4 @@
-"""The network's processes under supervisord, which starts, restarts (with back-off) and ends them."""
+"""Start, restart and stop the network's processes with supervisord."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ class Supervisor:
         self._seen: defaultdict[str, set[int]] = defaultdict(set)  # process ids by program, since it was told to run
 
     def is_running(self) -> bool:
+        """Return whether the network's supervisord answers on its socket."""
         try:
             with self._rpc() as rpc:
                 rpc.getPID()
@@ -66,19 +67,19 @@ class Supervisor:
         ]
 
     def startup_error(self) -> str:
-        """Return a sentence about a program that ends as soon as it is started, "" while there is none."""
+        """Return an error message if one of the network's programs exits right after starting; otherwise ""."""
         for process in self.processes():
             if process.pid:
                 self._seen[process.name].add(process.pid)
             if process.state in ("BACKOFF", "FATAL") or len(self._seen[process.name]) >= _STARTS:
-                return f"{process.name} ended as soon as it was started: {self._last_line(process.name)}"
+                return f"{process.name} ended as soon as it was started: {self._last_log_line(process.name)}"
         return ""
 
     def prepare(self, programs: Sequence[Program], notify: Callable[[str], None]) -> None:
         """Do nothing: native programs need no preparation."""
 
     def run(self, programs: Sequence[Program]) -> None:
-        """Make exactly `programs` run: starts what is missing or was given up, ends what is no longer wanted."""
+        """Configure supervisord for `programs`: start those that are not running, and stop all others."""
         self._seen.clear()
         self._home.logs.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._home.supervisor_config.write_text(render(self._home, programs))
@@ -87,10 +88,10 @@ class Supervisor:
             return
         # reload even if the file is unchanged: an interrupted `up` may have written it without reloading
         self._reload()
-        self._start_given_up()
+        self._start_stopped_programs()
 
     def restart(self, name: str) -> None:
-        """End the program and start it again.
+        """Stop one of the network's programs, and start it again.
 
         Raises:
             NoNetworkError: There is no such program.
@@ -125,6 +126,7 @@ class Supervisor:
         return ["tail", "-n", str(lines), *(["-F"] if follow else []), *map(str, wanted)]
 
     def _start_supervisord(self) -> None:
+        """Stop any orphaned processes of the network, start supervisord, and wait until it answers."""
         orphans.end(self._home, grace_s=STOP_SECONDS)
         log = self._home.logs / "supervisord.log"
         command, environment = supervisord(self._home)
@@ -141,7 +143,7 @@ class Supervisor:
         if not poll_until(self.is_running, 0.02, 0 if started.returncode else _START_SECONDS):
             raise NetworkError(f"supervisord did not start; {log} says why")
 
-    def _last_line(self, name: str) -> str:
+    def _last_log_line(self, name: str) -> str:
         try:
             lines = (self._home.logs / f"{name}.log").read_text(errors="replace").strip().splitlines()
         except OSError:
@@ -149,6 +151,7 @@ class Supervisor:
         return lines[-1] if lines else "it printed nothing"
 
     def _reload(self) -> None:
+        """Have supervisord reread its configuration, and start, restart or remove the programs that changed."""
         with self._rpc() as rpc:
             ((added, changed, removed),) = rpc.reloadConfig()
             for group in [*changed, *removed]:
@@ -157,7 +160,7 @@ class Supervisor:
             for group in [*added, *changed]:
                 rpc.addProcessGroup(group)
 
-    def _start_given_up(self) -> None:
+    def _start_stopped_programs(self) -> None:
         idle = [process.name for process in self.processes() if process.state in ("STOPPED", "EXITED", "FATAL")]
         with self._rpc() as rpc:
             for name in idle:
@@ -166,6 +169,7 @@ class Supervisor:
 
     @contextmanager
     def _rpc(self) -> Iterator[Any]:
+        """Context manager that yields an XML-RPC proxy to supervisord, over its Unix socket."""
         from supervisor.xmlrpc import SupervisorTransport
 
         transport = SupervisorTransport(serverurl=f"unix://{self._home.supervisor_socket}")
@@ -188,7 +192,7 @@ def render(home: Home, programs: Sequence[Program]) -> str:
     """
     is_in_home = home.supervisor_socket.parent == home.root
     sections = [
-        _section(
+        _ini_section(
             "supervisord",
             logfile="logs/supervisord.log",
             pidfile="supervisord.pid",
@@ -196,24 +200,27 @@ def render(home: Home, programs: Sequence[Program]) -> str:
             directory=".",
             umask="077",
         ),
-        _section(
+        _ini_section(
             "unix_http_server",
             file=home.supervisor_socket.name if is_in_home else str(home.supervisor_socket),
             chmod="0700",
         ),
-        _section(
+        _ini_section(
             "rpcinterface:supervisor",
             **{"supervisor.rpcinterface_factory": "supervisor.rpcinterface:make_main_rpcinterface"},
         ),
     ]
-    return "\n".join([*sections, *map(_program, programs)])
+    return "\n".join([*sections, *map(_program_section, programs)])
 
 
-def _program(program: Program) -> str:
-    return _section(
+def _program_section(program: Program) -> str:
+    """Return the section of supervisord.conf that runs one program, restarts it and keeps its log."""
+    return _ini_section(
         f"program:{program.name}",
         command=_escape_percent(shlex.join(program.command)),
-        environment=",".join(f"{name}={_quoted(value)}" for name, value in sorted(program.environment.items())),
+        environment=",".join(
+            f"{name}={_quote_environment_value(value)}" for name, value in sorted(program.environment.items())
+        ),
         autostart="true",
         autorestart="true",
         startsecs="2",
@@ -229,7 +236,8 @@ def _program(program: Program) -> str:
     )
 
 
-def _section(name: str, **options: str) -> str:
+def _ini_section(name: str, **options: str) -> str:
+    """Format one section of supervisord.conf; reject values that supervisord would misread."""
     for option, value in options.items():
         if re.search(r"\s[;#]|\n", value):  # a comment or the next line to supervisord
             raise ValueError(f"supervisord cannot read {option} = {value!r}")
@@ -237,10 +245,12 @@ def _section(name: str, **options: str) -> str:
 
 
 def _escape_percent(value: str) -> str:
+    """Double each percent sign, which supervisord would otherwise expand."""
     return value.replace("%", "%%")
 
 
-def _quoted(value: str) -> str:
+def _quote_environment_value(value: str) -> str:
+    """Quote a value for the `environment` option of supervisord.conf; reject one with a quotation mark."""
     if '"' in value:
         raise ValueError(f"supervisord cannot pass on the quotation mark in {value!r}")
     return f'"{_escape_percent(value)}"'

@@ -1,4 +1,4 @@
-"""The network as a service of systemd, which starts it with the machine.
+"""Run the network as a systemd service, which starts when the machine boots.
 
 `python -m fabric_fl.network.systemd` is what the service runs, in the network's directory.
 """
@@ -51,7 +51,7 @@ def write_unit(home: str | Path = ".network") -> Path:
 
 
 def render(home: Home) -> str:
-    """Return the unit's text.
+    """Return the text of the systemd unit file that starts the network at boot.
 
     Raises:
         NetworkError: The directory's name cannot be written in a unit.
@@ -70,7 +70,7 @@ def render(home: Home) -> str:
 
 
 def run(home: Home) -> None:
-    """Become the supervisor of a network that was started before; one that still runs is ended first."""
+    """Replace this process with an existing network's supervisord, after stopping any running instance."""
     load(home)
     down(home.root)
     command, environment = supervisord(home)

@@ -1,4 +1,4 @@
-"""The `docker` program, found on PATH and given a time limit for every call."""
+"""Find and run the `docker` program, with a time limit for every call."""
 
 from __future__ import annotations
 
@@ -67,6 +67,7 @@ class Docker:
         return done.stdout
 
     def has_image(self, image: str) -> bool:
+        """Return whether a Docker image is present on this machine."""
         try:
             self.run("image", "inspect", image)
         except DockerError:

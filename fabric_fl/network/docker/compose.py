@@ -1,4 +1,4 @@
-"""The network's programs under Docker Compose, which starts, restarts (with back-off) and ends them."""
+"""Start, restart and stop the network's programs as containers, with Docker Compose."""
 
 from __future__ import annotations
 
@@ -44,7 +44,8 @@ class Compose:
         return home.root / "compose.yaml"
 
     def is_running(self) -> bool:
-        return bool(self._ids())
+        """Return whether the network has any containers, including stopped ones."""
+        return bool(self._container_ids())
 
     def processes(self) -> list[ProcessStatus]:
         """Return the state of every container; none when the network is down.
@@ -52,15 +53,15 @@ class Compose:
         Raises:
             DockerError: Docker does not answer.
         """
-        ids = self._ids()
+        ids = self._container_ids()
         containers: list[dict[str, Any]] = json.loads(self._docker.run("inspect", *ids)) if ids else []
-        return sorted(map(_status, containers), key=lambda program: program.name)
+        return sorted(map(_container_status, containers), key=lambda program: program.name)
 
     def startup_error(self) -> str:
-        """Return a sentence about a program that ends as soon as it is started, "" while there is none."""
+        """Return an error message if one of the network's containers has exited or keeps restarting; otherwise ""."""
         for process in self.processes():
             if process.state in ("BACKOFF", "EXITED"):
-                return f"{process.name} ended as soon as it was started: {self._last_line(process.name)}"
+                return f"{process.name} ended as soon as it was started: {self._last_log_line(process.name)}"
         return ""
 
     def prepare(self, programs: Sequence[Program], notify: Callable[[str], None]) -> None:
@@ -89,7 +90,7 @@ class Compose:
                 self._docker.run("pull", "--quiet", image, seconds=_IMAGE_SECONDS)
 
     def run(self, programs: Sequence[Program]) -> None:
-        """Make exactly `programs` run: starts what is missing, ends what is no longer wanted.
+        """Write compose.yaml for `programs`, start the missing containers, and stop those no longer listed.
 
         Raises:
             DockerError: Docker refused.
@@ -99,10 +100,10 @@ class Compose:
                 # if Docker created it, root would own it
                 make_private(self._home.root / path)
         write_atomically(self.file(self._home), render(self._home, list(programs)), mode=PRIVATE)
-        self._compose("up", "--detach", "--no-build", "--remove-orphans", seconds=_UP_SECONDS)
+        self._run_docker_compose("up", "--detach", "--no-build", "--remove-orphans", seconds=_UP_SECONDS)
 
     def restart(self, name: str) -> None:
-        """End the program and start it again.
+        """Restart the container of one of the network's programs.
 
         Raises:
             NoNetworkError: There is no such program.
@@ -111,11 +112,11 @@ class Compose:
         if name not in known:
             listed = f"known are {', '.join(known)}" if known else "the network is down"
             raise NoNetworkError(f"there is no program {name}: {listed}")
-        self._compose("restart", "--timeout", str(STOP_SECONDS), name, seconds=_UP_SECONDS)
+        self._run_docker_compose("restart", "--timeout", str(STOP_SECONDS), name, seconds=_UP_SECONDS)
 
     def shutdown(self) -> None:
         """Stop and remove all containers. Their data stays in the network's directory."""
-        self._compose("down", "--timeout", str(STOP_SECONDS), "--remove-orphans", seconds=_UP_SECONDS)
+        self._run_docker_compose("down", "--timeout", str(STOP_SECONDS), "--remove-orphans", seconds=_UP_SECONDS)
 
     def log_command(self, name: str | None, lines: int, *, follow: bool) -> list[str]:
         """Return the command that prints the programs' logs.
@@ -130,27 +131,32 @@ class Compose:
 
     @property
     def _docker(self) -> Docker:
+        """The `Docker` command runner, which is looked up on first use."""
         if self._found is None:
             self._found = Docker.find(os.environ)
         return self._found
 
     def _compose_arguments(self) -> list[str]:
+        """Return the `docker compose` arguments that select this network's project and file."""
         return ["compose", "--project-name", project(self._home), "--file", str(self.file(self._home))]
 
-    def _compose(self, *arguments: str, seconds: float) -> str:
+    def _run_docker_compose(self, *arguments: str, seconds: float) -> str:
         return self._docker.run(*self._compose_arguments(), *arguments, seconds=seconds)
 
-    def _ids(self) -> list[str]:
+    def _container_ids(self) -> list[str]:
         return self._docker.run(
             "ps", "--all", "--quiet", "--no-trunc", "--filter", f"label={_PROJECT}={project(self._home)}"
         ).split()
 
-    def _last_line(self, name: str) -> str:
-        output = self._compose("logs", "--no-color", "--no-log-prefix", "--tail", "1", name, seconds=20).strip()
+    def _last_log_line(self, name: str) -> str:
+        output = self._run_docker_compose(
+            "logs", "--no-color", "--no-log-prefix", "--tail", "1", name, seconds=20
+        ).strip()
         return output.splitlines()[-1] if output else "it printed nothing"
 
 
-def _status(container: dict[str, Any]) -> ProcessStatus:
+def _container_status(container: dict[str, Any]) -> ProcessStatus:
+    """Convert a container's `docker inspect` output to a `ProcessStatus`."""
     state = container["State"]
     health = state.get("Health", {}).get("Status", "")
     words = [state["Status"], health, f"restarted {count} times" if (count := container.get("RestartCount")) else ""]
@@ -164,6 +170,6 @@ def _status(container: dict[str, Any]) -> ProcessStatus:
 
 
 def _seconds_since(moment: str) -> int:
-    """Read RFC 3339; Docker writes nanoseconds, which Python does not take."""
+    """Return the whole seconds since one of Docker's RFC 3339 timestamps, whose nanoseconds are ignored."""
     began = datetime.datetime.fromisoformat(moment[:19]).replace(tzinfo=datetime.UTC)
     return max(0, int((datetime.datetime.now(datetime.UTC) - began).total_seconds()))

@@ -1,4 +1,4 @@
-"""compose.yaml, rendered from the programs of a network.
+"""Generate compose.yaml, with one Docker Compose service for each of a network's programs.
 
 The containers use the host's network, and mount the network's directory at the same path as on the host. So an address
 in consortium.yaml means the same to containers, clients and the channel's configuration, and Fabric's programs read the
@@ -28,9 +28,9 @@ def project(home: Home) -> str:
 
 
 def render(home: Home, programs: list[Program]) -> str:
-    """Return the text of compose.yaml; every program has a container."""
+    """Return the text of compose.yaml, with one service for each program that has a container."""
     services = {
-        program.name: _service(home, program, program.container)
+        program.name: _compose_service(home, program, program.container)
         for program in programs
         if program.container is not None
     }
@@ -42,7 +42,8 @@ def build(dockerfile: Path) -> dict[str, str]:
     return {"context": str(dockerfile.parents[1]), "dockerfile": str(dockerfile)}
 
 
-def _service(home: Home, program: Program, container: Container) -> dict[str, Any]:
+def _compose_service(home: Home, program: Program, container: Container) -> dict[str, Any]:
+    """Return the compose.yaml service definition that runs one program in its container."""
     return {
         "image": container.image,
         **({"build": build(container.build)} if container.build else {}),
@@ -53,8 +54,8 @@ def _service(home: Home, program: Program, container: Container) -> dict[str, An
         "network_mode": "host",
         "environment": dict(program.environment),
         "volumes": [
-            *(_bind(home, path, read_only=True) for path in container.reads),
-            *(_bind(home, path, read_only=False) for path in container.writes),
+            *(_bind_mount(home, path, read_only=True) for path in container.reads),
+            *(_bind_mount(home, path, read_only=False) for path in container.writes),
         ],
         "read_only": True,
         "tmpfs": ["/tmp", *_UNUSED],  # noqa: S108 -- the container's own
@@ -78,7 +79,8 @@ def _service(home: Home, program: Program, container: Container) -> dict[str, An
     }
 
 
-def _bind(home: Home, path: str, *, read_only: bool) -> dict[str, Any]:
+def _bind_mount(home: Home, path: str, *, read_only: bool) -> dict[str, Any]:
+    """Return a Compose bind mount for a path in the network's directory, at the same path in the container."""
     there = str(home.root / path)
     return {
         "type": "bind",

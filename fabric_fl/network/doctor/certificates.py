@@ -22,7 +22,7 @@ def check_certificates(root: Path, now: datetime.datetime, renew: str = "`fabric
     """
     findings = []
     for path in sorted([*root.rglob("*.pem"), *root.rglob("*.crt")]):
-        for certificate in _read(path):
+        for certificate in _read_pem_certificates(path):
             end = certificate.not_valid_after_utc
             if end > now + _SOON:
                 continue
@@ -38,7 +38,7 @@ def check_certificates(root: Path, now: datetime.datetime, renew: str = "`fabric
     return findings
 
 
-def _read(path: Path) -> list[x509.Certificate]:
+def _read_pem_certificates(path: Path) -> list[x509.Certificate]:
     try:
         content = path.read_bytes()
         return x509.load_pem_x509_certificates(content) if b"BEGIN CERTIFICATE" in content else []

@@ -1,4 +1,4 @@
-"""Checks of a channel that others operate, made from one organisation's folder."""
+"""Diagnose a Fabric channel that others operate, using one organisation's profile folder."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ _STEPS = "`fabric-fl docs existing-channel`"
 
 
 def examine_channel(folder: str | Path) -> Iterator[Check]:
-    """Yield check after check, and stop at a problem that would make the later ones fail too.
+    """Check a channel and its contract through an organisation's own peer, and yield each check's result.
+
+    It stops at a problem that would make the later checks fail too.
 
     Raises:
         ProfileError: The folder lacks a profile, an identity or participant.json.
@@ -48,7 +50,7 @@ def examine_channel(folder: str | Path) -> Iterator[Check]:
 
 
 def check_anchor_peers(config: ChannelConfig) -> tuple[Finding, ...]:
-    """Find a channel of several organisations that has no anchor peer. One is enough for all to find each other."""
+    """Return a finding if a channel of several organisations has no anchor peer; one is enough for discovery."""
     if len(config.organizations) == 1 or any(config.anchor_peers.values()):
         return ()
     return (
@@ -61,6 +63,7 @@ def check_anchor_peers(config: ChannelConfig) -> tuple[Finding, ...]:
 
 
 def _check_definition(profile: ConnectionProfile) -> tuple[Finding, ...]:
+    """Return a finding if the chaincode is not deployed on the channel, or this organisation has not approved it."""
     name, channel = profile.participant.chaincode, profile.participant.channel
     remedy = f"Install, approve and commit it, as step 4 of {_STEPS} shows."
     arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=name).SerializeToString()
@@ -76,6 +79,7 @@ def _check_definition(profile: ConnectionProfile) -> tuple[Finding, ...]:
 
 
 def _check_contract_answers(profile: ConnectionProfile) -> tuple[Finding, ...]:
+    """Return a finding if a test query to the contract fails on the organisation's own peer."""
     try:
         _query_own_peer(profile, profile.participant.chaincode, "consortium:Read")
     except EvaluateError as error:
@@ -92,6 +96,7 @@ def _check_contract_answers(profile: ConnectionProfile) -> tuple[Finding, ...]:
 
 
 def _check_endorsement(profile: ConnectionProfile) -> tuple[Finding, ...]:
+    """Return a finding if too few organisations endorse a test proposal."""
     with connect(profile) as gateway:
         contract = gateway.network(profile.participant.channel).contract(profile.participant.chaincode)
         try:
@@ -103,4 +108,5 @@ def _check_endorsement(profile: ConnectionProfile) -> tuple[Finding, ...]:
 
 
 def _query_own_peer(profile: ConnectionProfile, chaincode: str, *arguments: str | bytes) -> bytes:
+    """Run a chaincode query on the organisation's own peer, and return the response."""
     return query_peer(profile.peer, profile.identity, profile.participant.channel, chaincode, *arguments)

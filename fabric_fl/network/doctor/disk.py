@@ -18,7 +18,7 @@ _FILLING_PERCENT = 80
 def check_retention(
     stores: Mapping[Path, Path], usage: Callable[[Path], tuple[int, int, int]] = shutil.disk_usage
 ) -> list[Finding]:
-    """Find blob stores that keep everything although their disk is filling.
+    """Return a finding for each blob store that never deletes blobs although its disk is filling up.
 
     Args:
         stores: Directories of blobs that are never deleted, by the participant.json that configures them.

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def problems(home: Home, plan: Plan) -> list[Finding]:
-    """Return the findings about the jobs and tasks of the organisations on this machine."""
+    """Return findings about stopped training jobs and stuck tasks of the organisations on this machine."""
     from fabric_fl.ledger import FLLedger
     from hlf.gateway import connect
     from hlf.profile import ConnectionProfile
@@ -35,7 +35,7 @@ def problems(home: Home, plan: Plan) -> list[Finding]:
 
 
 def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> Iterator[Finding]:
-    """Yield the findings about the running tasks of one organisation.
+    """Yield findings about one organisation's running tasks: training jobs that stopped, and tasks that are stuck.
 
     Args:
         ledger: The contract.

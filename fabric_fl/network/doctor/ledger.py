@@ -51,7 +51,7 @@ def check_heights(heights: Mapping[str, int]) -> list[Finding]:
 
 
 def check_approvals(approvals: Mapping[str, bool], chaincode: str) -> list[Finding]:
-    """Find organisations that have not approved the committed definition."""
+    """Return a finding for each organisation that has not approved the committed chaincode definition."""
     return [
         Finding(
             f"{msp_id} has not approved the definition of the chaincode {chaincode}: its peers do not endorse",
@@ -69,7 +69,7 @@ def check_endorsement(
     others: Sequence[Organisation] = (),
     answering: Collection[str] = (),
 ) -> list[Finding]:
-    """Find gateways through which not every organisation endorses.
+    """Return a finding for each gateway peer through which a test transaction lacked an endorsement.
 
     Args:
         problems: Error message by organisation; "" if its gateway works.
@@ -95,7 +95,7 @@ def check_endorsement(
 
 
 def _remedy_for(other: Organisation, answering: Collection[str]) -> str:
-    """Return what to do about an organisation on another machine that does not endorse."""
+    """Return advice for the operator when an organisation on another machine does not endorse transactions."""
     peer, doctor = f"peer0-{other.name}", f"ask {other.name} to run `fabric-fl doctor`"
     if peer not in answering:
         return f"{peer} does not answer: check the connection to {other.peers[0]}, and {doctor}."

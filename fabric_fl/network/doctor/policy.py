@@ -32,7 +32,7 @@ def check_policy(consortium: Consortium) -> list[Finding]:
 def _is_satisfied(
     rule: policies_pb2.SignaturePolicy, principals: list[msp_principal_pb2.MSPPrincipal], peers: list[str]
 ) -> bool:
-    """Evaluate as Fabric's cauthdsl does; use up the `peers` that were counted."""
+    """Return whether `peers` satisfy a signature policy, as in Fabric's cauthdsl; remove those that were counted."""
     if rule.WhichOneof("Type") == "signed_by":
         role = msp_principal_pb2.MSPRole.FromString(principals[rule.signed_by].principal)
         endorses = role.role in (msp_principal_pb2.MSPRole.PEER, msp_principal_pb2.MSPRole.MEMBER)

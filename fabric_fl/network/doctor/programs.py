@@ -20,7 +20,7 @@ _SECONDS = 10.0
 def check_installed(
     environ: Mapping[str, str], needed: Sequence[str] = FABRIC_PROGRAMS, home: Home | None = None
 ) -> list[Finding]:
-    """Find programs that are neither on PATH nor in FABRIC_BIN, nor where `home` remembers them."""
+    """Return a finding for each required Fabric program that is not on PATH, in FABRIC_BIN or in a known folder."""
     remedy = f"{GET_FABRIC}. If you have it already, put its bin directory on PATH or into FABRIC_BIN."
     return [
         Finding(f"the program {name} was not found", remedy)
@@ -47,14 +47,17 @@ def check_versions(environ: Mapping[str, str], home: Home | None = None) -> list
         name: release for name, release in versions.items() if release and not name.startswith("fabric-ca-")
     }
     findings = [
-        Finding(f"{name} is from Fabric {_text(release)}, which is too old", "Fabric 2.5 or newer is required.")
+        Finding(
+            f"{name} is from Fabric {_format_version(release)}, which is too old", "Fabric 2.5 or newer is required."
+        )
         for name, release in fabric_versions.items()
         if release[:2] < (2, 5)
     ]
     peer = fabric_versions.get("peer")
     findings += [
         Finding(
-            f"{name} is from Fabric {_text(release)}, but peer is from {_text(peer)}", "Use programs of one release."
+            f"{name} is from Fabric {_format_version(release)}, but peer is from {_format_version(peer)}",
+            "Use programs of one release.",
         )
         for name, release in fabric_versions.items()
         if peer and release[:2] != peer[:2]
@@ -75,5 +78,5 @@ def version(path: Path) -> tuple[int, ...]:
     return tuple(map(int, match.groups())) if match else ()
 
 
-def _text(version_: tuple[int, ...]) -> str:
+def _format_version(version_: tuple[int, ...]) -> str:
     return ".".join(map(str, version_))

@@ -43,43 +43,47 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
     consortium = plan.consortium
     if plan.engine == "fabric":
         needed = CLIENT_PROGRAMS if plan.runtime == "docker" else FABRIC_PROGRAMS
-        yield _check("Fabric's programs", lambda: programs.check_installed(os.environ, needed, place))
-        yield _check("one version of Fabric", lambda: programs.check_versions(os.environ, place))
-    yield _check("disk", lambda: _check_disks(place, plan))
+        yield _run_check("Fabric's programs", lambda: programs.check_installed(os.environ, needed, place))
+        yield _run_check("one version of Fabric", lambda: programs.check_versions(os.environ, place))
+    yield _run_check("disk", lambda: _check_disks(place, plan))
     now = datetime.datetime.now(datetime.UTC)
-    yield _check(
+    yield _run_check(
         "certificates", lambda: certificates.check_certificates(place.root, now, place.command("network", "renew"))
     )
-    yield _check("endorsement policy", lambda: policy.check_policy(consortium))
+    yield _run_check("endorsement policy", lambda: policy.check_policy(consortium))
     if plan.runtime == "docker":
-        docker = _check("Docker", lambda: programs.check_docker(os.environ))
+        docker = _run_check("Docker", lambda: programs.check_docker(os.environ))
         yield docker
         if docker.findings:
             return
     supervisor = runner_of(place)
     if not supervisor.is_running():
-        yield _check("ports", lambda: check_ports(place, plan))
+        yield _run_check("ports", lambda: check_ports(place, plan))
         yield Check("processes", (Finding("the network is down", f"{place.command('network', 'up')} starts it."),))
         return
-    yield _check("processes", lambda: check_processes(place, supervisor))
-    yield _check("clocks", lambda: ledger.check_clocks(ledger.clocks(place, plan), datetime.datetime.now(datetime.UTC)))
+    yield _run_check("processes", lambda: check_processes(place, supervisor))
+    yield _run_check(
+        "clocks", lambda: ledger.check_clocks(ledger.clocks(place, plan), datetime.datetime.now(datetime.UTC))
+    )
     if plan.engine == "fabric":
-        yield _check("orderers", lambda: ledger.check_raft_quorum(ledger.orderers(place, plan), place))
+        yield _run_check("orderers", lambda: ledger.check_raft_quorum(ledger.orderers(place, plan), place))
     heights = ledger.heights(place, plan)
-    yield _check("heights", lambda: ledger.check_heights(heights))
+    yield _run_check("heights", lambda: ledger.check_heights(heights))
     approvals = ledger.approvals(place, plan)
-    yield _check("approvals", lambda: ledger.check_approvals(approvals, consortium.chaincode))
+    yield _run_check("approvals", lambda: ledger.check_approvals(approvals, consortium.chaincode))
     others = [
         each for each in consortium.organisations if each not in plan.organisations and approvals.get(each.msp_id)
     ]
-    yield _check("endorsement", lambda: ledger.check_endorsement(readiness.probe(place, plan), place, others, heights))
-    yield _check("blob stores", lambda: _check_stores(place, plan))
-    yield _check("jobs", lambda: jobs.problems(place, plan))
+    yield _run_check(
+        "endorsement", lambda: ledger.check_endorsement(readiness.probe(place, plan), place, others, heights)
+    )
+    yield _run_check("blob stores", lambda: _check_stores(place, plan))
+    yield _run_check("jobs", lambda: jobs.problems(place, plan))
 
 
 def _check_disks(place: Home, plan: Plan) -> list[Finding]:
-    """Find disks that are full, or will be because nobody deletes blobs there."""
-    participants = _participants(place, plan)
+    """Return findings for disks that are nearly full, or are filling up with blobs that are never deleted."""
+    participants = _local_participant_files(place, plan)
     folders = {file: Path(settings.store) for file, settings in participants.items() if "://" not in settings.store}
     written = [place.root, *(settings.private for settings in participants.values()), *folders.values()]
     kept = {file: folder for file, folder in folders.items() if participants[file].keep == "all"}
@@ -88,7 +92,7 @@ def _check_disks(place: Home, plan: Plan) -> list[Finding]:
 
 def _check_stores(place: Home, plan: Plan) -> list[Finding]:
     """Find members whose blobs cannot be read from here."""
-    participants = _participants(place, plan)
+    participants = _local_participant_files(place, plan)
     members = [organisation.msp_id for organisation in plan.consortium.organisations]
     return [
         *stores.check_store_list(participants, members, place),
@@ -96,7 +100,7 @@ def _check_stores(place: Home, plan: Plan) -> list[Finding]:
     ]
 
 
-def _participants(place: Home, plan: Plan) -> dict[Path, ParticipantFile]:
+def _local_participant_files(place: Home, plan: Plan) -> dict[Path, ParticipantFile]:
     """Return the settings of each local organisation, by the path of its participant.json."""
     participants = {}
     for organisation in plan.organisations:
@@ -141,5 +145,6 @@ def check_processes(place: Home, supervisor: Runner) -> list[Finding]:
     ]
 
 
-def _check(name: str, find: Callable[[], list[Finding]]) -> Check:
+def _run_check(name: str, find: Callable[[], list[Finding]]) -> Check:
+    """Run one diagnostic function, and return its findings as a named `Check`."""
     return Check(name, tuple(find()))

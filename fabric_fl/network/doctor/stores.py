@@ -40,7 +40,7 @@ def check_store_list(participants: Mapping[Path, ParticipantFile], members: Sequ
 def check_stores_respond(
     participants: Mapping[Path, ParticipantFile], members: Sequence[str], home: Home
 ) -> list[Finding]:
-    """Find blob stores that fail when asked for a blob that does not exist.
+    """Probe each member's blob store with a dummy request, and return a finding for each that cannot be reached.
 
     Args:
         participants: Settings of each local organisation, by the path of its participant.json.
@@ -53,7 +53,7 @@ def check_stores_respond(
         if place.is_relative_to(home.root) and not place.exists():
             return None
         try:
-            _probe(store_of(settings, member))
+            _probe_blob_store(store_of(settings, member))
         except BlobStoreError as error:
             return Finding(f"{shown(file)}, the blob store of {member}: {error.message}", error.remedy)
         return None
@@ -68,7 +68,8 @@ def check_stores_respond(
         return [finding for finding in pool.map(lambda question: ask(*question), questions) if finding is not None]
 
 
-def _probe(store: BlobStore) -> None:
+def _probe_blob_store(store: BlobStore) -> None:
+    """Ask a blob store for a blob that does not exist, so that an unreachable store raises its error."""
     if not store.is_directory:
         store.has(NO_BLOB)
         return

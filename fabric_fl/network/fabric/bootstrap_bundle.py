@@ -37,7 +37,11 @@ SCHEMA = 1
 
 def missing_organisations(topology: Topology, layout: Layout) -> list[str]:
     """Return the organisations whose certificates have been neither created nor imported on this machine."""
-    return [authority.organisation for authority in topology.authorities if not _is_known(authority, topology, layout)]
+    return [
+        authority.organisation
+        for authority in topology.authorities
+        if not _has_certificates(authority, topology, layout)
+    ]
 
 
 def creates_genesis(plan: Plan) -> bool:
@@ -46,7 +50,7 @@ def creates_genesis(plan: Plan) -> bool:
 
 
 def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
-    """Return the bundle of the local organisations, as a JSON document.
+    """Return the JSON bootstrap bundle, with this machine's organisations' public certificates, for other machines.
 
     Raises:
         ExchangeError: The certificates do not exist yet, or all organisations run on this machine.
@@ -57,7 +61,7 @@ def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
             remedy="`fabric-fl network up --org ORGANISATION` runs one on a separate machine.",
         )
     own = [authority for authority in topology.authorities if authority.organisation in plan.here]
-    missing = [authority.organisation for authority in own if not _is_known(authority, topology, layout)]
+    missing = [authority.organisation for authority in own if not _has_certificates(authority, topology, layout)]
     if missing:
         raise ExchangeError(
             f"{', '.join(missing)} has no certificates yet",
@@ -66,7 +70,7 @@ def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
     genesis = base64.b64encode(layout.genesis.read_bytes()).decode() if layout.genesis.exists() else None
     document = {
         "schema": SCHEMA,
-        "consortium": _digest(plan),
+        "consortium": _consortium_digest(plan),
         "parts": [part_of(authority, topology, layout) for authority in own],
         "genesis": genesis if creates_genesis(plan) else None,
     }
@@ -74,13 +78,13 @@ def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
 
 
 def unpack(content: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> list[str]:
-    """Import another machine's bundle, and return the names of the organisations in it.
+    """Import the certificates in another machine's bootstrap bundle, and return its organisations' names.
 
     Raises:
         ExchangeError: The bundle does not fit this network, or conflicts with files that were imported before.
     """
-    document = _read(content)
-    if document["consortium"] != _digest(plan):
+    document = _parse_bundle(content)
+    if document["consortium"] != _consortium_digest(plan):
         raise ExchangeError(
             "it was made with another consortium.yaml", remedy="All organisations start from the same file."
         )
@@ -102,35 +106,40 @@ def fingerprint(content: bytes) -> str:
     return " ".join(digest[index : index + 4] for index in range(0, 64, 4))
 
 
-def _is_known(authority: Authority, topology: Topology, layout: Layout) -> bool:
+def _has_certificates(authority: Authority, topology: Topology, layout: Layout) -> bool:
+    """Return whether this machine has an organisation's MSP folder, CA certificate and orderer TLS certificates."""
     orderers = topology.orderers_of(authority.organisation)
-    needed = [layout.ca_certificate(authority.name), *(_tls_certificate(each.name, layout) for each in orderers)]
+    needed = [
+        layout.ca_certificate(authority.name),
+        *(_orderer_tls_certificate_path(each.name, layout) for each in orderers),
+    ]
     return layout.msp(authority.organisation).exists() and all(path.exists() for path in needed)
 
 
-def _tls_certificate(orderer: str, layout: Layout) -> Path:
+def _orderer_tls_certificate_path(orderer: str, layout: Layout) -> Path:
     return layout.node(orderer) / "tls" / "server.crt"
 
 
 def part_of(authority: Authority, topology: Topology, layout: Layout) -> dict[str, Any]:
-    """Return what others need of an organisation: certificates, never a key."""
+    """Return an organisation's entry in a bootstrap bundle: its root and orderer TLS certificates, never a key."""
     orderers = topology.orderers_of(authority.organisation)
     return {
         "organisation": authority.organisation,
         "msp_id": authority.msp_id,
         "root": layout.ca_certificate(authority.name).read_text(),
-        "orderers": {each.name: _tls_certificate(each.name, layout).read_text() for each in orderers},
+        "orderers": {each.name: _orderer_tls_certificate_path(each.name, layout).read_text() for each in orderers},
     }
 
 
-def _digest(plan: Plan) -> str:
+def _consortium_digest(plan: Plan) -> str:
     """Return the digest of the consortium's settings, which must be equal on all machines."""
     agreed = plan.consortium.to_json()
     agreed.pop("fabric", None)  # machines may be upgraded one after the other
     return hashlib.sha256(json.dumps(agreed, sort_keys=True).encode()).hexdigest()
 
 
-def _read(content: bytes) -> dict[str, Any]:
+def _parse_bundle(content: bytes) -> dict[str, Any]:
+    """Parse a bootstrap bundle's JSON, and check its schema version and fields."""
     try:
         document = json.loads(content)
         if document["schema"] != SCHEMA:
@@ -164,8 +173,8 @@ def store_certificates(part: Mapping[str, Any], topology: Topology, layout: Layo
         ExchangeError: It is not valid, or another certificate is here under that name.
     """
     owner = topology.authority(part["organisation"])
-    root = _certificate(part["root"], f"{owner.organisation}'s root")
-    _check_current(root, f"{owner.organisation}'s root")
+    root = _parse_pem_certificate(part["root"], f"{owner.organisation}'s root")
+    _check_certificate_not_expired(root, f"{owner.organisation}'s root")
     orderers = topology.orderers_of(owner.organisation)
     if part["msp_id"] != owner.msp_id or set(part["orderers"]) != {each.name for each in orderers}:
         raise ExchangeError(f"{owner.organisation} has another MSP id or other orderers than consortium.yaml says")
@@ -177,11 +186,11 @@ def store_certificates(part: Mapping[str, Any], topology: Topology, layout: Layo
         raise ExchangeError(f"{owner.organisation}'s root is not the certificate of an authority")
     files = {layout.ca_certificate(owner.name): part["root"]}
     for each in orderers:
-        certificate = _certificate(part["orderers"][each.name], each.name)
+        certificate = _parse_pem_certificate(part["orderers"][each.name], each.name)
         _check_issued(certificate, root, each.name)
         if is_current:
-            _check_current(certificate, each.name)
-        files[_tls_certificate(each.name, layout)] = part["orderers"][each.name]
+            _check_certificate_not_expired(certificate, each.name)
+        files[_orderer_tls_certificate_path(each.name, layout)] = part["orderers"][each.name]
     for path, text in files.items():
         if path.exists() and path.read_text() != text:
             raise ExchangeError(
@@ -198,19 +207,20 @@ def store_certificates(part: Mapping[str, Any], topology: Topology, layout: Layo
     )
 
 
-def _certificate(text: str, description: str) -> x509.Certificate:
+def _parse_pem_certificate(text: str, description: str) -> x509.Certificate:
     try:
         return x509.load_pem_x509_certificate(text.encode())
     except ValueError as error:
         raise ExchangeError(f"{description} is not a certificate") from error
 
 
-def _check_current(certificate: x509.Certificate, description: str) -> None:
+def _check_certificate_not_expired(certificate: x509.Certificate, description: str) -> None:
     if certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
         raise ExchangeError(f"{description} expired on {certificate.not_valid_after_utc:%Y-%m-%d}")
 
 
 def _check_issued(certificate: x509.Certificate, root: x509.Certificate, description: str) -> None:
+    """Raise `ExchangeError` unless a TLS certificate was issued by its organisation's root certificate."""
     try:
         certificate.verify_directly_issued_by(root)
     except (ValueError, TypeError, InvalidSignature) as error:
@@ -218,7 +228,7 @@ def _check_issued(certificate: x509.Certificate, root: x509.Certificate, descrip
 
 
 def store_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
-    """Store the channel's first block, if it agrees with consortium.yaml and the parts.
+    """Store the channel's genesis block, if it agrees with consortium.yaml and the organisations' certificates.
 
     Raises:
         ExchangeError: It does not.
@@ -246,7 +256,7 @@ def store_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, 
 
 
 def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
-    """Check, for a founder, that the first block holds exactly the agreed configuration."""
+    """Check, as a founding member, that a received genesis block has exactly the configuration generated locally."""
     rendered = layout.root / "rendered.block"
     make_genesis(tools, plan.consortium, topology, layout, rendered)
     if founded != config_of(rendered.read_bytes()):
@@ -258,7 +268,9 @@ def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, 
 
 
 def _check_founders(block: bytes, plan: Plan, topology: Topology, layout: Layout) -> None:
-    """Check, for a newcomer, the channel's name and the root certificates of the founders that are still members.
+    """Check, as a newcomer, that a genesis block has the expected channel name and founders' root certificates.
+
+    Only the founders that are still members are compared.
 
     Everything else may have changed since: members, orderers, policies and Fabric's capabilities.
     """

@@ -1,4 +1,4 @@
-"""Joining orderers and peers to the channel."""
+"""Join Fabric orderers and peers to the channel, and wait until the peers have its blocks."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class ChannelJoiner:
         retry_until(join, self._deadline, self._startup_error)
 
     def height(self, peer: Peer, topology: Topology) -> int:
-        """Return how many blocks the channel has, as the first orderer that answers says.
+        """Return the channel's number of blocks, from the first orderer that answers.
 
         Args:
             peer: The peer whose administrator makes the request.
@@ -112,7 +112,7 @@ class ChannelJoiner:
         notify: Callable[[str], None],
         reported: Callable[[], float | None] = lambda: None,
     ) -> None:
-        """Return when a peer has enough blocks, however long that takes, provided that it makes progress.
+        """Wait until a peer's ledger reaches a block height; give up only if the peer stops making progress.
 
         Until then, what it says about chaincodes is out of date.
 
@@ -158,6 +158,7 @@ class ChannelJoiner:
             time.sleep(_PAUSE_SECONDS)
 
     def _osnadmin(self, orderer: Orderer, verb: str, *arguments: str | Path) -> tuple[int, str]:
+        """Run an `osnadmin channel` command against an orderer, and return the HTTP status and the output."""
         admin = self._layout.orderer_admin(orderer.organisation)
         answer = self._tools.run(
             "osnadmin",
@@ -174,7 +175,7 @@ class ChannelJoiner:
 
 
 def orderer_arguments(orderer: Orderer, topology: Topology, layout: Layout) -> list[str | Path]:
-    """Return the arguments with which `peer` uses an orderer."""
+    """Return the command-line arguments that point Fabric's `peer` program at an orderer, over TLS."""
     root = layout.ca_certificate(topology.authority(orderer.organisation).name)
     return ["-o", str(orderer.address), "--tls", "--cafile", root]
 

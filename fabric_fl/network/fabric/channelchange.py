@@ -55,10 +55,10 @@ class ChannelChange:
         revoked = client.revoke(registrar, enrollment_id, crl=True)
         # after an interrupted call there is nothing left to revoke, and the CA returns no CRL
         crl = revoked.crl or client.generate_crl(registrar)
-        return self._propose(configupdate.revoke(authority.msp_id, crl))
+        return self._build_config_update(configupdate.revoke(authority.msp_id, crl))
 
     def admit(self, organisation: str) -> bytes:
-        """Propose a new member, which consortium.yaml names and whose part was imported.
+        """Return an unsigned channel update that adds an organisation whose certificates have been imported.
 
         Raises:
             NetworkError: Its certificates have not been imported yet.
@@ -72,14 +72,14 @@ class ChannelChange:
             path = Path(folder) / "described.block"
             make_genesis(self._tools, self._plan.consortium, self._topology, self._layout, path)
             described = config_of(path.read_bytes())
-        return self._propose(configupdate.admit(self._msp_id(organisation), described))
+        return self._build_config_update(configupdate.admit(self._msp_id(organisation), described))
 
     def dismiss(self, organisation: str) -> bytes:
-        """Propose that an organisation is no longer a member."""
-        return self._propose(configupdate.dismiss(self._msp_id(organisation)))
+        """Return an unsigned channel update that removes an organisation from the channel."""
+        return self._build_config_update(configupdate.dismiss(self._msp_id(organisation)))
 
     def renew_orderer(self, name: str) -> bytes:
-        """Have an orderer's CA make a new TLS certificate, beside the old one as `tls.new`, and propose it.
+        """Issue an orderer a new TLS certificate as `tls.new`, and return the unsigned channel update that adopts it.
 
         Raises:
             CAError: The CA refused.
@@ -93,14 +93,17 @@ class ChannelChange:
         wanted = Enrolment(name, "orderer", tls=fresh, hosts=names_of(orderer.address))
         enrol_all(self._topology.authority(orderer.organisation), [wanted], self._layout)
         certificate = (fresh / "server.crt").read_bytes()
-        return self._propose(configupdate.renew_orderer(orderer.address.host, orderer.address.port, certificate))
+        return self._build_config_update(
+            configupdate.renew_orderer(orderer.address.host, orderer.address.port, certificate)
+        )
 
-    def _propose(self, change: configupdate.Change) -> bytes:
-        before = self._config()
+    def _build_config_update(self, change: configupdate.Change) -> bytes:
+        """Apply a change to the channel's current configuration, and return the unsigned update transaction."""
+        before = self._fetch_channel_config()
         return update(self._plan.consortium.channel, before, configupdate.with_change(before, change))
 
-    def _config(self) -> configtx_pb2.Config:
-        """Return the channel's present configuration, as a peer of this machine has it."""
+    def _fetch_channel_config(self) -> configtx_pb2.Config:
+        """Fetch the channel's current configuration from a peer on this machine."""
         peer = self._topology.peers_of(self._plan.organisations[0].name)[0]
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             path = Path(folder) / "config.block"
@@ -112,6 +115,7 @@ class ChannelChange:
             return config_of(path.read_bytes())
 
     def _msp_id(self, organisation: str) -> str:
+        """Return an organisation's MSP ID; raise `NetworkError` if it is not in consortium.yaml."""
         for authority in self._topology.authorities:
             if authority.organisation == organisation:
                 return authority.msp_id

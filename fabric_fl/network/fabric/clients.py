@@ -1,4 +1,4 @@
-"""Write the folder with each organisation's connection profile, in the same form as on devnet."""
+"""Write each organisation's profile folder (its connection profile) for a Fabric network, as devnet does."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def write_folders(consortium: Consortium, topology: Topology, home: Home, own: S
     layout = Layout.of(home)
     names = [organisation.name for organisation in consortium.organisations]
     for name in own:
-        members = [_member(other, topology, layout, with_secret=other == name) for other in names]
+        members = [_member_connection_details(other, topology, layout, with_secret=other == name) for other in names]
         # its own orderers first: they are the nearest
         orderers = [
             Server(
@@ -32,7 +32,8 @@ def write_folders(consortium: Consortium, topology: Topology, home: Home, own: S
         extend_path(home.organisation(name), home.program_folders())
 
 
-def _member(organisation: str, topology: Topology, layout: Layout, *, with_secret: bool) -> Member:
+def _member_connection_details(organisation: str, topology: Topology, layout: Layout, *, with_secret: bool) -> Member:
+    """Return an organisation's peers and CA as a connection profile lists them, optionally with the CA's secret."""
     authority = topology.authority(organisation)
     root = layout.ca_certificate(authority.name).read_bytes()
     registrar = (REGISTRAR, secret_of(layout.secret(authority.name, REGISTRAR))) if with_secret else None

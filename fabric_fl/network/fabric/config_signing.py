@@ -57,11 +57,11 @@ class ChannelMembers:
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             path = Path(folder) / "config.block"
             arguments = ("channel", "fetch", "config", path, "-c", self._channel)
-            self._network.tools.run("peer", *arguments, environment=self._environment)
+            self._network.tools.run("peer", *arguments, environment=self._admin_environment)
             return ChannelConfig.from_block(common_pb2.Block.FromString(path.read_bytes()))
 
     def admission(self, now: ChannelConfig, newcomer: Organisation, root: str) -> bytes:
-        """Return the change that makes a newcomer a member, as Fabric's configtxgen describes it.
+        """Return the serialised channel configuration update that adds a newcomer, as configtxgen defines it.
 
         Args:
             now: The channel's present configuration.
@@ -77,27 +77,28 @@ class ChannelMembers:
         # work in a copy, so that a declined request leaves no files behind
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             layout = Layout(Path(folder))
-            _copy_public(network.layout, layout, network.topology)
+            _copy_public_certificates(network.layout, layout, network.topology)
             topology = load_topology(grown, layout)
             bootstrap_bundle.store_certificates(part_of_newcomer(newcomer, root), topology, layout)
             path = layout.root / "described.block"
             make_genesis(network.tools, grown, topology, layout, path)
             described = configupdate.config_of(path.read_bytes())
-        return self._difference(now, configupdate.admit(newcomer.msp_id, described))
+        return self._compute_config_update(now, configupdate.admit(newcomer.msp_id, described))
 
     def dismissal(self, now: ChannelConfig, msp_id: str) -> bytes:
-        """Return the change that ends a membership.
+        """Return the serialised channel configuration update that removes a member.
 
         Raises:
             NetworkError: It is no member, or runs orderers.
         """
-        return self._difference(now, configupdate.dismiss(msp_id))
+        return self._compute_config_update(now, configupdate.dismiss(msp_id))
 
-    def _difference(self, now: ChannelConfig, change: configupdate.Change) -> bytes:
+    def _compute_config_update(self, now: ChannelConfig, change: configupdate.Change) -> bytes:
+        """Return the serialised `ConfigUpdate` that applies a change to the channel's current configuration."""
         return configupdate.difference(self._channel, now.config, configupdate.with_change(now.config, change))
 
     def send(self, now: ChannelConfig, change: bytes, signatures: Mapping[str, str]) -> bool:
-        """Send a change to the orderers, if the channel's policy is satisfied; return whether it was."""
+        """Submit a channel configuration update to the orderers if it has enough signatures; return whether it had."""
         signed = signed_update(now, change, signatures)
         if signed is None:
             return False
@@ -111,13 +112,14 @@ class ChannelMembers:
                     return ""
                 arguments = orderer_arguments(next(orderers), self._network.topology, self._network.layout)
                 update = ("channel", "update", "-f", path, "-c", self._channel)
-                return self._network.tools.run("peer", *update, *arguments, environment=self._environment)
+                return self._network.tools.run("peer", *update, *arguments, environment=self._admin_environment)
 
             retry_until(submit, time.monotonic() + _SECONDS, lambda: "")
         return True
 
     @property
-    def _environment(self) -> dict[str, str]:
+    def _admin_environment(self) -> dict[str, str]:
+        """The environment variables with which the `peer` program acts as this member's administrator."""
         own = self._network.plan.organisations[0].name
         return admin_environment(self._network.home, self._network.topology.peers_of(own)[0])
 
@@ -125,7 +127,7 @@ class ChannelMembers:
 def signed_update(
     now: ChannelConfig, change: bytes, signatures: Mapping[str, str]
 ) -> configtx_pb2.ConfigUpdateEnvelope | None:
-    """Return a change with its signatures; None while the channel's policies ask for more.
+    """Combine a channel configuration update with its valid signatures; None if the policies need more of them.
 
     Args:
         now: The channel's present configuration.
@@ -144,7 +146,7 @@ def signed_update(
 
 
 def sign(change: bytes, administrator: SigningIdentity) -> str:
-    """Return an administrator's signature under a change, with its certificate, as text."""
+    """Sign a channel configuration update as an administrator; return signature and certificate in base64."""
     header = signature_header(administrator.serialize()).SerializeToString()
     signature = configtx_pb2.ConfigSignature(
         signature_header=header, signature=administrator.sign(header + change)
@@ -158,6 +160,7 @@ def is_signed(text: str, change: bytes) -> bool:
 
 
 def _verified_signature(text: str, change: bytes) -> configtx_pb2.ConfigSignature | None:
+    """Decode a base64 signature of a channel configuration update; return None if it is malformed or invalid."""
     try:
         signature = configtx_pb2.ConfigSignature.FromString(base64.b64decode(text, validate=True))
         creator = common_pb2.SignatureHeader.FromString(signature.signature_header).creator
@@ -168,11 +171,11 @@ def _verified_signature(text: str, change: bytes) -> configtx_pb2.ConfigSignatur
 
 
 def part_of_newcomer(newcomer: Organisation, root: str) -> dict[str, Any]:
-    """Return the argument `part` of `bootstrap_bundle.store_certificates` for an organisation without orderers."""
+    """Return a newcomer's bootstrap bundle entry: its name, MSP ID and root certificate, with no orderers."""
     return {"organisation": newcomer.name, "msp_id": newcomer.msp_id, "root": root, "orderers": {}}
 
 
-def _copy_public(layout: Layout, to: Layout, topology: Topology) -> None:
+def _copy_public_certificates(layout: Layout, to: Layout, topology: Topology) -> None:
     """Copy the certificates that configtxgen reads, without any keys."""
     for authority in topology.authorities:
         shutil.copytree(layout.msp(authority.organisation), to.msp(authority.organisation))

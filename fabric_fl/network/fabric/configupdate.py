@@ -27,7 +27,7 @@ _MEMBERS, _ORDERING = "Application", "Orderer"
 
 
 def config_of(block: bytes) -> configtx_pb2.Config:
-    """Return the configuration that a config block holds.
+    """Extract the channel configuration from a serialised Fabric config block.
 
     Raises:
         NetworkError: It is not a configuration block.
@@ -53,7 +53,7 @@ def with_change(config: configtx_pb2.Config, change: Change) -> configtx_pb2.Con
 
 
 def revoke(msp_id: str, crl: bytes) -> Change:
-    """Put a revocation list (PEM) into an organisation's MSP, in place of the one that is there.
+    """Return a change to a channel configuration that replaces an organisation's certificate revocation list.
 
     Fabric's CAs list all that they have revoked, so the newest list holds the older ones.
     """
@@ -98,13 +98,13 @@ def runs_orderers(config: configtx_pb2.Config, msp_id: str) -> bool:
 
 
 def orderer_owner_error(msp_id: str) -> NetworkError:
-    """Return the error that says why an organisation with orderers cannot simply leave, and what comes first."""
+    """Return the error that explains why an organisation that runs orderers cannot leave yet, and what to do."""
     why, steps = orderers_first(msp_id)
     return NetworkError(why, remedy=" ".join(f"{number}. {step}" for number, step in enumerate(steps, 1)))
 
 
 def dismiss(msp_id: str) -> Change:
-    """End an organisation's membership; its records stay, its signatures count no longer."""
+    """Return a change to a channel configuration that removes a member organisation; its past records stay."""
 
     def change(config: configtx_pb2.Config) -> None:
         members = config.channel_group.groups[_MEMBERS].groups
@@ -143,7 +143,7 @@ def _consenters(config: configtx_pb2.Config) -> Iterator[Sequence[configuration_
 
 
 def _groups_of(config: configtx_pb2.Config, msp_id: str) -> Iterator[configtx_pb2.ConfigGroup]:
-    """Yield an organisation's group among the members, and its group among those that run orderers."""
+    """Yield an organisation's groups in a channel configuration: in the application and the orderer section."""
     listed = False
     for kind in (_MEMBERS, _ORDERING):
         groups = config.channel_group.groups[kind].groups
@@ -155,7 +155,7 @@ def _groups_of(config: configtx_pb2.Config, msp_id: str) -> Iterator[configtx_pb
 
 
 def difference(channel: str, before: configtx_pb2.Config, after: configtx_pb2.Config) -> bytes:
-    """Return the serialised `ConfigUpdate` that administrators sign. It is the same on every machine.
+    """Return the serialised `ConfigUpdate` between two channel configurations; it is the same on every machine.
 
     Raises:
         NetworkError: There is nothing to change.

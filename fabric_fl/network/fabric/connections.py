@@ -15,8 +15,8 @@ _DIAL_TIMEOUT = "5s"
 def write_trusted(name: str, organisation: Organisation, layout: Layout) -> None:
     """Write the connection file for an organisation's own contract process, with mutual TLS."""
     client = layout.chaincode(organisation.name) / "client"
-    _write(
-        _file(name, organisation.name, layout),
+    _write_connection_file(
+        _connection_file_path(name, organisation.name, layout),
         {
             "address": str(organisation.chaincode),
             "dial_timeout": _DIAL_TIMEOUT,
@@ -30,9 +30,9 @@ def write_trusted(name: str, organisation: Organisation, layout: Layout) -> None
 
 
 def write_external(name: str, organisation: str, address: str, layout: Layout) -> None:
-    """Write how its peers reach a process that somebody else runs, without TLS."""
-    _write(
-        _file(name, organisation, layout),
+    """Write the connection file with which an organisation's peers reach an external chaincode, without TLS."""
+    _write_connection_file(
+        _connection_file_path(name, organisation, layout),
         {"address": address, "dial_timeout": _DIAL_TIMEOUT, "tls_required": False},
     )
 
@@ -48,9 +48,11 @@ def process_environment(organisation: str) -> dict[str, str]:
     }
 
 
-def _file(name: str, organisation: str, layout: Layout) -> Path:
+def _connection_file_path(name: str, organisation: str, layout: Layout) -> Path:
+    """Return the path of the JSON file that tells an organisation's peers how to reach a chaincode process."""
     return layout.chaincode(organisation) / "connections" / f"{name}.json"
 
 
-def _write(path: Path, connection: dict[str, object]) -> None:
+def _write_connection_file(path: Path, connection: dict[str, object]) -> None:
+    """Write a chaincode's connection settings as a JSON file that only its owner can read."""
     write_private(path, json.dumps(connection, indent=2).encode())

@@ -18,7 +18,7 @@ _DIGITS = 16  # of the rules' digest in the image's tag
 
 
 def with_containers(programs: Sequence[Program], topology: Topology, consortium: Consortium) -> list[Program]:
-    """Return the programs with the containers that they run in."""
+    """Return the network's programs, each with the definition of the Docker container in which it runs."""
     versions = consortium.fabric or Versions()
     authorities = {authority.name for authority in topology.authorities}
     nodes: dict[str, Peer | Orderer] = {orderer.name: orderer for orderer in topology.orderers}
@@ -29,30 +29,32 @@ def with_containers(programs: Sequence[Program], topology: Topology, consortium:
 
     def container(program: Program) -> Container:
         if program.name in authorities:
-            return _authority(program, versions)
+            return _ca_container(program, versions)
         if program.name in nodes:
-            return _node(program, nodes[program.name], versions)
-        return _chaincode(program, chaincodes[program.name])
+            return _peer_or_orderer_container(program, nodes[program.name], versions)
+        return _chaincode_container(program, chaincodes[program.name])
 
     return [replace(program, container=container(program)) for program in programs]
 
 
 def chaincode_image() -> str:
-    """Return the name of the contract's image, tagged with the digest of the installed rules."""
+    """Return the name of the contract's Docker image, tagged with the digest of the contract's source code."""
     return f"{CHAINCODE_IMAGE}:{rules_digest()[:_DIGITS]}"
 
 
-def _authority(program: Program, versions: Versions) -> Container:
+def _ca_container(program: Program, versions: Versions) -> Container:
+    """Return the definition of the Docker container in which a Fabric CA runs."""
     return Container(
         image=f"hyperledger/fabric-ca:{versions.ca}",
         command=_container_command(program),
         reads=(),
         writes=(str(Layout.relative().node(program.name)),),
-        alive=_healthz(program),
+        alive=_health_check_command(program),
     )
 
 
-def _node(program: Program, node: Peer | Orderer, versions: Versions) -> Container:
+def _peer_or_orderer_container(program: Program, node: Peer | Orderer, versions: Versions) -> Container:
+    """Return the definition of the Docker container in which a Fabric peer or orderer runs."""
     layout = Layout.relative()
     directory = layout.node(node.name)
     reads, writes = [directory], [directory / "data"]
@@ -65,11 +67,12 @@ def _node(program: Program, node: Peer | Orderer, versions: Versions) -> Contain
         command=_container_command(program),
         reads=tuple(map(str, reads)),
         writes=tuple(map(str, writes)),
-        alive=_healthz(program),
+        alive=_health_check_command(program),
     )
 
 
-def _chaincode(program: Program, organisation: str) -> Container:
+def _chaincode_container(program: Program, organisation: str) -> Container:
+    """Return the definition of the Docker container in which an organisation's chaincode process runs."""
     (address,) = program.listens.values()
     connect = f"import socket; socket.create_connection(({address.host!r}, {address.port}), 3).close()"
     return Container(
@@ -92,11 +95,12 @@ def _dockerfile() -> Path | None:
 
 
 def _container_command(program: Program) -> tuple[str, ...]:
+    """Return a program's command for use inside its container, without the executable's directory."""
     return (Path(program.command[0]).name, *program.command[1:])
 
 
-def _healthz(program: Program) -> tuple[str, ...]:
-    """Ask Fabric's own health endpoint; the official images have bash, and neither curl nor wget."""
+def _health_check_command(program: Program) -> tuple[str, ...]:
+    """Return a bash command that probes a Fabric node's /healthz; the official images have neither curl nor wget."""
     at: Address = program.listens[f"{program.name} operations"]
     ask = (
         f"exec 3<>/dev/tcp/{at.host}/{at.port} && printf 'GET /healthz HTTP/1.0\\r\\n\\r\\n' >&3 && grep -q ' 200 ' <&3"

@@ -1,4 +1,4 @@
-"""Mutual TLS between an organisation's peers and its process of the contract, on a channel that others operate."""
+"""Issue certificates for mutual TLS between an organisation's peers and its chaincode process."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _LAST_PORT = 65535
 
 
 def issue(address: str, folder: Path) -> dict[str, object]:
-    """Write the process's `server.key`, `server.crt` and `ca.crt`, and return the peers' `connection.json`.
+    """Create a chaincode process's TLS key and certificates in a folder, and return its peers' `connection.json`.
 
     The root signs only these two certificates. Its key is discarded, so no other client can ever connect.
 
@@ -42,15 +42,17 @@ def issue(address: str, folder: Path) -> dict[str, object]:
             remedy="Write the host and port at which your peers reach it, such as contract.example:9999.",
         )
     root, server, client = (ec.generate_private_key(ec.SECP256R1()) for _ in range(3))
-    root_pem = _certificate(_ROOT, root, root, x509.BasicConstraints(ca=True, path_length=0))
-    server_pem = _certificate(
-        _name("contract"),
+    root_pem = _sign_certificate(_ROOT, root, root, x509.BasicConstraints(ca=True, path_length=0))
+    server_pem = _sign_certificate(
+        _x509_name("contract"),
         server,
         root,
         x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]),
         x509.SubjectAlternativeName([alternative_name(host)]),
     )
-    client_pem = _certificate(_name("peer"), client, root, x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]))
+    client_pem = _sign_certificate(
+        _x509_name("peer"), client, root, x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
+    )
     try:
         for name, text in {
             "server.key": private_key_pem(server).decode(),
@@ -73,12 +75,13 @@ def issue(address: str, folder: Path) -> dict[str, object]:
     }
 
 
-def _certificate(
+def _sign_certificate(
     subject: x509.Name,
     key: ec.EllipticCurvePrivateKey,
     root: ec.EllipticCurvePrivateKey,
     *extensions: x509.ExtensionType,
 ) -> str:
+    """Build an X.509 certificate for a key, sign it with the root key, and return it in PEM."""
     now = datetime.datetime.now(datetime.UTC)
     builder = x509.CertificateBuilder(
         _ROOT, subject, key.public_key(), x509.random_serial_number(), now - _CLOCK_SKEW, now + _VALID
@@ -88,5 +91,5 @@ def _certificate(
     return certificate_pem(builder.sign(root, hashes.SHA256())).decode()
 
 
-def _name(common_name: str) -> x509.Name:
+def _x509_name(common_name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])

@@ -64,13 +64,17 @@ class Deployment:
         path.write_bytes(package.content)
         with ThreadPoolExecutor(len(first_peers)) as pool:
             list(pool.map(lambda peer: self._install(peer, package, path), own.peers))
-            committed = self._committed(first_peers[0], package.name)
-            approved = list(pool.map(lambda peer: self._approved(peer, package.name, committed), first_peers))
+            committed = self._committed_sequence(first_peers[0], package.name)
+            approved = list(
+                pool.map(lambda peer: self._approved_package_id(peer, package.name, committed), first_peers)
+            )
             upgrade = (
                 committed == 0
                 or any(approval not in (None, package.id) for approval in approved)
-                or self._is_lost(first_peers, approved, package.name, committed)
-                or self._is_under_way(first_peers[0], self._definition(package.name, committed + 1, policy))
+                or self._is_approval_lost(first_peers, approved, package.name, committed)
+                or self._is_upgrade_under_way(
+                    first_peers[0], self._definition_arguments(package.name, committed + 1, policy)
+                )
             )
             sequence = committed + 1 if upgrade else committed
             lacking = [
@@ -82,33 +86,37 @@ class Deployment:
         return sequence
 
     def _install(self, peer: Peer, package: Package, path: Path) -> None:
+        """Install a chaincode package on a peer unless it is there already, retrying until the deadline."""
+
         def install() -> str:
-            if package.id in self._installed(peer):
+            if package.id in self._installed_package_ids(peer):
                 return package.id
-            return self._peer(peer, "lifecycle", "chaincode", "install", path)
+            return self._run_peer_as_admin(peer, "lifecycle", "chaincode", "install", path)
 
         retry_until(install, self.deadline, self.startup_error)
 
-    def _installed(self, peer: Peer) -> set[str]:
-        answer = json.loads(self._peer(peer, "lifecycle", "chaincode", "queryinstalled", "-O", "json"))
+    def _installed_package_ids(self, peer: Peer) -> set[str]:
+        answer = json.loads(self._run_peer_as_admin(peer, "lifecycle", "chaincode", "queryinstalled", "-O", "json"))
         return {chaincode["package_id"] for chaincode in answer.get("installed_chaincodes", ())}
 
-    def _committed(self, peer: Peer, name: str) -> int:
-        """Return the sequence of the committed definition, 0 where there is none."""
+    def _committed_sequence(self, peer: Peer, name: str) -> int:
+        """Return the sequence number of a chaincode's committed definition; 0 if there is none."""
         query = ("lifecycle", "chaincode", "querycommitted", "-C", self.channel, "-O", "json")
-        answer = json.loads(retry_until(lambda: self._peer(peer, *query), self.deadline, self.startup_error))
+        answer = json.loads(
+            retry_until(lambda: self._run_peer_as_admin(peer, *query), self.deadline, self.startup_error)
+        )
         sequences = {
             chaincode["name"]: chaincode.get("sequence", 0) for chaincode in answer.get("chaincode_definitions", ())
         }
         return int(sequences.get(name, 0))
 
-    def _approved(self, peer: Peer, name: str, sequence: int) -> str | None:
-        """Return the package id that the organisation approved for a sequence; None where no peer of it knows one."""
+    def _approved_package_id(self, peer: Peer, name: str, sequence: int) -> str | None:
+        """Return the chaincode package ID that a peer's organisation approved for a sequence number, or None."""
         query = ("lifecycle", "chaincode", "queryapproved", "-C", self.channel, "-n", name)
 
         def ask(requested: Peer) -> str:
             try:
-                return self._peer(requested, *query, "--sequence", str(sequence), "-O", "json")
+                return self._run_peer_as_admin(requested, *query, "--sequence", str(sequence), "-O", "json")
             except ToolError as error:
                 if _REFUSED in error.output:
                     return ""
@@ -119,17 +127,21 @@ class Deployment:
                 return package_of(json.loads(answer))
         return None
 
-    def _is_lost(self, firsts: Sequence[Peer], approved: Sequence[str | None], name: str, sequence: int) -> bool:
-        """Return whether the channel records an approval that none of its organisation's peers has any more."""
+    def _is_approval_lost(
+        self, firsts: Sequence[Peer], approved: Sequence[str | None], name: str, sequence: int
+    ) -> bool:
+        """Return whether the channel records a chaincode approval that its organisation's peers no longer have."""
         unknown = {peer.msp_id for peer, approval in zip(firsts, approved, strict=True) if approval is None}
         if not unknown or not sequence:
             return False
         query = ("lifecycle", "chaincode", "querycommitted", "-C", self.channel, "-n", name, "-O", "json")
-        answer = json.loads(retry_until(lambda: self._peer(firsts[0], *query), self.deadline, self.startup_error))
+        answer = json.loads(
+            retry_until(lambda: self._run_peer_as_admin(firsts[0], *query), self.deadline, self.startup_error)
+        )
         return any(answer["approvals"].get(msp_id) for msp_id in unknown)
 
-    def _is_under_way(self, peer: Peer, definition: Sequence[str | Path]) -> bool:
-        """Return whether an organisation on another machine has already approved the next definition."""
+    def _is_upgrade_under_way(self, peer: Peer, definition: Sequence[str | Path]) -> bool:
+        """Return whether an organisation on another machine has already approved the next chaincode definition."""
 
         def ask() -> str:
             try:
@@ -142,32 +154,37 @@ class Deployment:
         return self.own is not None and retry_until(ask, self.deadline, self.startup_error) == "yes"
 
     def _approvals(self, peer: Peer, definition: Sequence[str | Path]) -> dict[str, bool]:
-        """Return who has approved a definition that is not committed, by MSP id."""
+        """Return, by MSP ID, whether each organisation has approved a chaincode definition yet to be committed."""
         query = ("lifecycle", "chaincode", "checkcommitreadiness", *definition, "-O", "json")
-        approvals: dict[str, bool] = json.loads(self._peer(peer, *query))["approvals"]
+        approvals: dict[str, bool] = json.loads(self._run_peer_as_admin(peer, *query))["approvals"]
         return approvals
 
     def _approve(self, peer: Peer, package: Package, sequence: int, policy: str | None) -> None:
+        """Approve a chaincode definition for a peer's organisation, retrying until the deadline."""
+
         def approve() -> str:
             try:
-                return self._peer(
+                return self._run_peer_as_admin(
                     peer,
                     *("lifecycle", "chaincode", "approveformyorg", "--package-id", package.id),
-                    *self._definition(package.name, sequence, policy),
+                    *self._definition_arguments(package.name, sequence, policy),
                     *self._orderer_arguments(peer),
                 )
             except ToolError:
-                if self._approved(peer, package.name, sequence) == package.id:  # by an attempt that was interrupted
+                if (
+                    self._approved_package_id(peer, package.name, sequence) == package.id
+                ):  # by an attempt that was interrupted
                     return ""
                 raise
 
         retry_until(approve, self.deadline, self.startup_error)
 
     def _commit(self, peer: Peer, name: str, sequence: int, policy: str | None) -> None:
-        definition = self._definition(name, sequence, policy)
+        """Commit a chaincode definition to the channel unless it is there already, retrying until the deadline."""
+        definition = self._definition_arguments(name, sequence, policy)
 
         def commit() -> str:
-            if self._committed(peer, name) >= sequence:
+            if self._committed_sequence(peer, name) >= sequence:
                 return ""
             endorsers: list[str | Path] = []
             for organisation in self._approving_peers(peer, definition):
@@ -175,16 +192,16 @@ class Deployment:
                     "--peerAddresses",
                     str(organisation.address),
                     "--tlsRootCertFiles",
-                    self._root(organisation.organisation),
+                    self._root_certificate_path(organisation.organisation),
                 ]
-            return self._peer(
+            return self._run_peer_as_admin(
                 peer, "lifecycle", "chaincode", "commit", *definition, *self._orderer_arguments(peer), *endorsers
             )
 
         retry_until(commit, self.deadline, self.startup_error)
 
     def _approving_peers(self, peer: Peer, definition: Sequence[str | Path]) -> list[Peer]:
-        """Return a peer of each organisation that has approved a definition; no other endorses its commit.
+        """Return one peer of each organisation that approved a chaincode definition; only they endorse its commit.
 
         Raises:
             ToolError: Fewer than the majority that the channel's policy requires have approved.
@@ -203,7 +220,8 @@ class Deployment:
             )
         return [peer for peer in firsts if approvals.get(peer.msp_id)]
 
-    def _definition(self, name: str, sequence: int, policy: str | None) -> list[str | Path]:
+    def _definition_arguments(self, name: str, sequence: int, policy: str | None) -> list[str | Path]:
+        """Return the `peer` arguments that specify a chaincode definition: channel, name, sequence and policy."""
         arguments: list[str | Path] = ["-C", self.channel, "-n", name, "-v", VERSION, "--sequence", str(sequence)]
         return arguments + (["--signature-policy", policy] if policy else [])
 
@@ -212,10 +230,10 @@ class Deployment:
         orderer = next(iter(self.topology.orderers_of(peer.organisation)), self.topology.orderers[0])
         return orderer_arguments(orderer, self.topology, Layout.of(self.home))
 
-    def _root(self, organisation: str) -> Path:
+    def _root_certificate_path(self, organisation: str) -> Path:
         return Layout.of(self.home).ca_certificate(self.topology.authority(organisation).name)
 
-    def _peer(self, peer: Peer, *arguments: str | Path) -> str:
+    def _run_peer_as_admin(self, peer: Peer, *arguments: str | Path) -> str:
         return self.tools.run("peer", *arguments, environment=admin_environment(self.home, peer))
 
 
@@ -229,7 +247,7 @@ def _first_peers(part: Topology) -> list[Peer]:
 
 
 def package_of(approved: dict[str, Any]) -> str | None:
-    """Return the package id in what `queryapproved` answers; None where the organisation approved no package."""
+    """Return the chaincode package ID from the output of `queryapproved`; None if no package was approved."""
     kind = approved.get("source", {}).get("Type", {})
     package_id: str | None = kind.get("LocalPackage", {}).get("package_id")
     return package_id

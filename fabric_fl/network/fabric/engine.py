@@ -52,7 +52,7 @@ class FabricEngine:
         self.runtime = runtime
 
     def check(self, plan: Plan) -> None:
-        """Raise EngineError when Fabric cannot run such a network."""
+        """Raise `EngineError` if Fabric cannot run the planned network, for example because its version is too old."""
         if plan.memory:
             raise EngineError("Hyperledger Fabric keeps its ledger on disk", remedy="Leave --memory out.")
         major, minor, _ = self._tools.version()
@@ -70,7 +70,7 @@ class FabricEngine:
             )
 
     def programs(self, plan: Plan, home: Home) -> list[Program]:
-        """Write Fabric's configuration and return all that must run.
+        """Write Fabric's configuration files, and return the processes that must run on this machine.
 
         Raises:
             EngineError: The channel needs a newer Fabric.
@@ -125,7 +125,7 @@ class FabricEngine:
         everything_runs = all(program.name in running for program in wanted)
         if not everything_runs:
             supervisor.run(wanted)
-        self._admit(plan, home, own, topology, supervisor, notify)
+        self._join_nodes_to_channel(plan, home, own, topology, supervisor, notify)
         deployment = Deployment(
             self._tools,
             plan.consortium.channel,
@@ -141,6 +141,7 @@ class FabricEngine:
             supervisor.run(wanted)
 
     def _enrol(self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, deadline: float) -> None:
+        """Start the local Fabric CAs and enrol the identities that are still missing, if there are any."""
         layout, topology = Layout.of(home), _local_topology(plan, load_topology(plan.consortium, Layout.of(home)))
         needed = {authority: _enrolments(authority, plan, topology, home) for authority in topology.authorities}
         if all(enrolment.is_done() for each in needed.values() for enrolment in each):
@@ -150,13 +151,13 @@ class FabricEngine:
         supervisor.run([program for program in wanted if program.name in names])
 
         def enrol(authority: Authority) -> None:
-            _wait_for(authority, layout, deadline, supervisor)
+            _wait_for_ca(authority, layout, deadline, supervisor)
             enrol_all(authority, needed[authority], layout)
 
         with ThreadPoolExecutor(len(needed)) as pool:
             list(pool.map(enrol, needed))
 
-    def _admit(
+    def _join_nodes_to_channel(
         self,
         plan: Plan,
         home: Home,
@@ -185,10 +186,12 @@ class FabricEngine:
 
 
 def _local_topology(plan: Plan, topology: Topology) -> Topology:
+    """Return the CAs, peers and orderers of the network that run on this machine."""
     return topology.part(plan.here) if plan.here else topology
 
 
 def _require_bundles(plan: Plan, topology: Topology, layout: Layout) -> None:
+    """Raise `OthersAwaitedError` until other machines' certificates and the genesis block have been imported."""
     here = ", ".join(plan.here)
     if missing := bootstrap_bundle.missing_organisations(topology, layout):
         raise OthersAwaitedError(
@@ -205,13 +208,14 @@ def _require_bundles(plan: Plan, topology: Topology, layout: Layout) -> None:
 
 
 def _packages(plan: Plan) -> dict[str, Package]:
-    """Return the packages of our chaincode and of those that others run."""
+    """Return the Fabric chaincode packages of the fabric-fl contract and of any external chaincodes, by name."""
     ours = plan.consortium.chaincode
     names = dict.fromkeys([ours, *(chaincode.name for chaincode in plan.chaincodes)])
     return {name: package(name, rules_digest() if name == ours else None) for name in names}
 
 
 def _enrolments(authority: Authority, plan: Plan, topology: Topology, home: Home) -> list[Enrolment]:
+    """Return the identities to enrol with one CA: its organisation's nodes and users, and its chaincode's TLS."""
     wanted = enrolments(authority, topology, home)
     for organisation in plan.organisations:
         if organisation.name == authority.organisation:
@@ -220,13 +224,15 @@ def _enrolments(authority: Authority, plan: Plan, topology: Topology, home: Home
 
 
 def _write_connections(plan: Plan, layout: Layout) -> None:
+    """Write the connection files with which the local peers reach their chaincode processes."""
     for organisation in plan.organisations:
         connections.write_trusted(plan.consortium.chaincode, organisation, layout)
     for external in plan.chaincodes:
         connections.write_external(external.name, external.organisation, external.address, layout)
 
 
-def _wait_for(authority: Authority, layout: Layout, deadline: float, supervisor: Runner) -> None:
+def _wait_for_ca(authority: Authority, layout: Layout, deadline: float, supervisor: Runner) -> None:
+    """Wait until a Fabric CA has created its certificate and answers; raise `NotReadyError` if it does not."""
     problem = f"{authority.name} has made no certificate"
     while True:
         if layout.ca_certificate(authority.name).exists():

@@ -48,11 +48,12 @@ class Enrolment:
     attributes: Mapping[str, str] = field(default_factory=dict)
 
     def is_done(self) -> bool:
+        """Return whether this identity has been enrolled, which means that its MSP and TLS directories exist."""
         return all(path.exists() for path in (self.msp, self.tls) if path is not None)
 
 
 def enrolments(authority: Authority, topology: Topology, home: Home) -> list[Enrolment]:
-    """Return the identities that an organisation needs."""
+    """Return the identities (nodes, administrators and clients) that an organisation must enrol with its CA."""
     layout = Layout.of(home)
     name = authority.organisation
     orderers = topology.orderers_of(name)
@@ -89,7 +90,7 @@ def chaincode_enrolments(organisation: str, hosts: tuple[str, ...], layout: Layo
 
 
 def authority_of(authority: Authority, layout: Layout) -> profile.Authority:
-    """Return the CA as a connection profile describes it, its registrar included."""
+    """Return a Fabric CA's entry for a connection profile: its URL, TLS certificate and registrar credentials."""
     return profile.Authority(
         name=authority.name,
         url=f"https://{authority.address}",
@@ -137,6 +138,7 @@ def enrol_all(authority: Authority, wanted: list[Enrolment], layout: Layout) -> 
 
 
 def _register(client: CAClient, registrar: SigningIdentity, enrolment: Enrolment, secret: str) -> None:
+    """Register an identity with a Fabric CA, ignoring the error that it is registered already."""
     try:
         client.register(
             registrar, enrolment.enrollment_id, secret=secret, role=enrolment.role, attributes=enrolment.attributes
@@ -147,10 +149,12 @@ def _register(client: CAClient, registrar: SigningIdentity, enrolment: Enrolment
 
 
 def _write_msp(path: Path, root: bytes, signer: SigningIdentity) -> None:
+    """Atomically write an identity's MSP directory, with its key, its certificate and the root certificate."""
     write_dir_atomically(path, lambda to: write_msp_dir(to, ca_certs=[root], tls_ca_certs=[root], signer=signer))
 
 
 def _write_tls(path: Path, root: bytes, signer: SigningIdentity) -> None:
+    """Atomically write a TLS directory with `server.key`, `server.crt` and `ca.crt`."""
     key = private_key_pem(signer.private_key)
 
     def write(to: Path) -> None:

@@ -42,7 +42,7 @@ def make_genesis(tools: Tools, consortium: Consortium, topology: Topology, layou
 
 
 def render(consortium: Consortium, topology: Topology, layout: Layout, fabric_version: tuple[int, int]) -> str:
-    """Return configtx.yaml.
+    """Return the text of configtx.yaml, from which configtxgen creates the channel's genesis block.
 
     Args:
         consortium: The channel's organisations and settings.
@@ -64,13 +64,13 @@ def settings(
             PROFILE: {
                 "Policies": _meta_policies(),
                 "Capabilities": {channel_capability: True},
-                "Orderer": _ordering(consortium, topology, layout),
+                "Orderer": _orderer_section(consortium, topology, layout),
                 "Application": {
-                    "Organizations": _members(consortium, layout),
+                    "Organizations": _application_organisation_entries(consortium, layout),
                     "Policies": {
                         **_meta_policies(),
-                        "Endorsement": _endorsement(consortium.endorsement),
-                        "LifecycleEndorsement": _meta("MAJORITY Endorsement"),
+                        "Endorsement": _endorsement_policy(consortium.endorsement),
+                        "LifecycleEndorsement": _implicit_meta_policy("MAJORITY Endorsement"),
                     },
                     "Capabilities": {application_capability: True},
                 },
@@ -79,7 +79,8 @@ def settings(
     }
 
 
-def _ordering(consortium: Consortium, topology: Topology, layout: Layout) -> dict[str, Any]:
+def _orderer_section(consortium: Consortium, topology: Topology, layout: Layout) -> dict[str, Any]:
+    """Return the Orderer section of configtx.yaml: Raft consenters, batch settings and ordering organisations."""
     batch = consortium.batch
     ordering = {orderer.organisation for orderer in topology.orderers}
     return {
@@ -110,16 +111,17 @@ def _ordering(consortium: Consortium, topology: Topology, layout: Layout) -> dic
         },
         "MaxChannels": 0,
         "Organizations": [
-            _ordering_member(authority, topology, layout)
+            _orderer_organisation_entry(authority, topology, layout)
             for authority in topology.authorities
             if authority.organisation in ordering
         ],
-        "Policies": {**_meta_policies(), "BlockValidation": _meta("ANY Writers")},
+        "Policies": {**_meta_policies(), "BlockValidation": _implicit_meta_policy("ANY Writers")},
         "Capabilities": {"V2_0": True},
     }
 
 
-def _ordering_member(member: Authority, topology: Topology, layout: Layout) -> dict[str, Any]:
+def _orderer_organisation_entry(member: Authority, topology: Topology, layout: Layout) -> dict[str, Any]:
+    """Return the configtx.yaml entry of an organisation that runs orderers: MSP, endpoints and policies."""
     msp_id = member.msp_id
     # if an organisation also has clients, only its orderers may sign blocks
     writer = "member" if msp_id == ORDERER_MSP_ID else "orderer"
@@ -129,14 +131,15 @@ def _ordering_member(member: Authority, topology: Topology, layout: Layout) -> d
         "MSPDir": str(layout.msp(member.organisation)),
         "OrdererEndpoints": [str(orderer.address) for orderer in topology.orderers_of(member.organisation)],
         "Policies": {
-            "Readers": _signature(f"OR('{msp_id}.member')"),
-            "Writers": _signature(f"OR('{msp_id}.{writer}')"),
-            "Admins": _signature(f"OR('{msp_id}.admin')"),
+            "Readers": _signature_policy(f"OR('{msp_id}.member')"),
+            "Writers": _signature_policy(f"OR('{msp_id}.{writer}')"),
+            "Admins": _signature_policy(f"OR('{msp_id}.admin')"),
         },
     }
 
 
-def _members(consortium: Consortium, layout: Layout) -> list[dict[str, Any]]:
+def _application_organisation_entries(consortium: Consortium, layout: Layout) -> list[dict[str, Any]]:
+    """Return the configtx.yaml entries of the channel's members: MSP, anchor peer and policies."""
     return [
         {
             "Name": organisation.msp_id,
@@ -145,31 +148,37 @@ def _members(consortium: Consortium, layout: Layout) -> list[dict[str, Any]]:
             # in the genesis block, so that gossip crosses organisations from the first second
             "AnchorPeers": [{"Host": organisation.peers[0].host, "Port": organisation.peers[0].port}],
             "Policies": {
-                "Readers": _signature(
+                "Readers": _signature_policy(
                     f"OR('{organisation.msp_id}.admin', '{organisation.msp_id}.peer', '{organisation.msp_id}.client')"
                 ),
-                "Writers": _signature(f"OR('{organisation.msp_id}.admin', '{organisation.msp_id}.client')"),
-                "Admins": _signature(f"OR('{organisation.msp_id}.admin')"),
-                "Endorsement": _signature(f"OR('{organisation.msp_id}.peer')"),
+                "Writers": _signature_policy(f"OR('{organisation.msp_id}.admin', '{organisation.msp_id}.client')"),
+                "Admins": _signature_policy(f"OR('{organisation.msp_id}.admin')"),
+                "Endorsement": _signature_policy(f"OR('{organisation.msp_id}.peer')"),
             },
         }
         for organisation in consortium.organisations
     ]
 
 
-def _endorsement(requested: str) -> dict[str, str]:
+def _endorsement_policy(requested: str) -> dict[str, str]:
+    """Return the configtx.yaml policy for "majority", "all", "any" or a signature rule."""
     if requested in ("majority", "all", "any"):
-        return _meta(f"{requested.upper()} Endorsement")
-    return _signature(requested)
+        return _implicit_meta_policy(f"{requested.upper()} Endorsement")
+    return _signature_policy(requested)
 
 
 def _meta_policies() -> dict[str, dict[str, str]]:
-    return {"Readers": _meta("ANY Readers"), "Writers": _meta("ANY Writers"), "Admins": _meta("MAJORITY Admins")}
+    """Return the default implicit meta policies of configtx.yaml: any reader, any writer, a majority of admins."""
+    return {
+        "Readers": _implicit_meta_policy("ANY Readers"),
+        "Writers": _implicit_meta_policy("ANY Writers"),
+        "Admins": _implicit_meta_policy("MAJORITY Admins"),
+    }
 
 
-def _meta(rule: str) -> dict[str, str]:
+def _implicit_meta_policy(rule: str) -> dict[str, str]:
     return {"Type": "ImplicitMeta", "Rule": rule}
 
 
-def _signature(rule: str) -> dict[str, str]:
+def _signature_policy(rule: str) -> dict[str, str]:
     return {"Type": "Signature", "Rule": rule}

@@ -60,10 +60,11 @@ class Archive:
 
     @property
     def name(self) -> str:
+        """The release archive's file name, such as hyperledger-fabric-linux-amd64-3.1.5.tar.gz."""
         return f"hyperledger-{self.project}-{self.system}-{self.version}.tar.gz"
 
     def locations(self, source: str) -> list[str]:
-        """Return where to look, in order. A mirror has the archive at its top, or under the publisher's path."""
+        """Return the URLs or paths to try for this archive: a mirror's top level, then the official path."""
         root = source.rstrip("/")
         released = f"{root}/{self.project}/releases/download/v{self.version}/{self.name}"
         return [released] if source == OFFICIAL else [f"{root}/{self.name}", released]
@@ -93,8 +94,8 @@ class Download:
 
 
 def installed(environ: Mapping[str, str]) -> Path | None:
-    """Return the folder with the programs of the last installation, or None."""
-    cache = _cache(environ)
+    """Return the cached `bin` folder of the most recently installed Fabric release, or None."""
+    cache = _fabric_cache_folder(environ)
     if cache is None:
         return None
     try:
@@ -104,24 +105,24 @@ def installed(environ: Mapping[str, str]) -> Path | None:
 
 
 def archives(versions: Versions) -> list[Archive]:
-    """Return the two archives for this system.
+    """Return the release archives of Fabric and Fabric CA for this operating system and architecture.
 
     Raises:
         EngineError: There are none for this system, or a version is not valid.
     """
     name, machine = platform.system(), platform.machine()
     if name not in ("Linux", "Darwin") or machine not in _ARCHITECTURES:
-        raise _failure(
+        raise _installation_error(
             f"Fabric's releases cannot run a network on {name} {machine}",
             "Use Linux or macOS on x86-64 or ARM64, or build the programs and name their folder in FABRIC_BIN.",
         )
     if not all(re.fullmatch(r"\d+\.\d+\.\d+", version) for version in (versions.version, versions.ca)):
-        raise _failure(
+        raise _installation_error(
             f"Fabric {versions.version} with CA {versions.ca} is not a pair of releases",
             f"Write each version in full, such as {Versions().version} and {Versions().ca}.",
         )
     if versions.minor < (2, 5):
-        raise _failure(f"Fabric {versions.version} is too old", "Fabric 2.5 or newer is required.")
+        raise _installation_error(f"Fabric {versions.version} is too old", "Fabric 2.5 or newer is required.")
     system = f"{name.lower()}-{_ARCHITECTURES[machine]}"
     return [Archive("fabric", versions.version, system), Archive("fabric-ca", versions.ca, system)]
 
@@ -134,7 +135,7 @@ def install(
     environ: Mapping[str, str] = os.environ,
     progress: Progress = lambda *_: None,
 ) -> tuple[Path, list[Download]]:
-    """Install both archives or neither, and return the programs' folder and what was downloaded.
+    """Download and install Fabric and Fabric CA, both or neither; return their `bin` folder and the downloads.
 
     Args:
         versions: The releases of Fabric and Fabric CA.
@@ -148,12 +149,12 @@ def install(
     """
     wanted = archives(versions)
     if "://" in source and not re.match("https?://[^/@]+(/|$)", source):
-        raise _failure(
+        raise _installation_error(
             "the mirror's address is not valid", "Give a folder, or an http(s) address without a user and password."
         )
-    cache = _cache(environ)
+    cache = _fabric_cache_folder(environ)
     if cache is None:
-        raise _failure("you have no home folder", "Set XDG_CACHE_HOME to a folder for Fabric's programs.")
+        raise _installation_error("you have no home folder", "Set XDG_CACHE_HOME to a folder for Fabric's programs.")
     target = cache / f"{versions.version}-ca-{versions.ca}"
     downloads = []
     try:
@@ -167,14 +168,14 @@ def install(
             (work / "new").rename(target)
             write_atomically(cache / _CURRENT, target.name)
     except OSError as error:
-        raise _failure(
+        raise _installation_error(
             f"cannot write to {cache}: {error.strerror or error}",
             "Free some space, or set XDG_CACHE_HOME to another folder.",
         ) from error
     return target / "bin", downloads
 
 
-def _cache(environ: Mapping[str, str]) -> Path | None:
+def _fabric_cache_folder(environ: Mapping[str, str]) -> Path | None:
     if parent := environ.get("XDG_CACHE_HOME"):
         return Path(parent).absolute() / "fabric-fl" / "fabric"
     return Path(environ["HOME"]) / ".cache" / "fabric-fl" / "fabric" if environ.get("HOME") else None
@@ -182,7 +183,7 @@ def _cache(environ: Mapping[str, str]) -> Path | None:
 
 @contextmanager
 def _work_folder(cache: Path) -> Iterator[Path]:
-    """Yield a temporary folder in the cache, to one installation at a time."""
+    """Yield a temporary folder in the download cache, under a lock that keeps other installations out."""
     cache.mkdir(parents=True, exist_ok=True)
     with (cache / ".lock").open("w") as lock:
         portability.lock(lock, wait=True)
@@ -193,13 +194,14 @@ def _work_folder(cache: Path) -> Iterator[Path]:
 
 
 def _download(archive: Archive, source: str, file: Path, digests: Collection[str], progress: Progress) -> Download:
+    """Download a Fabric release archive to a file, and check its SHA-256 digest if one is known."""
     locations = archive.locations(source)
     with file.open("wb") as target:
         for location in locations:
             if _copy(location, target, lambda done, size: progress(archive.name, done, size)):
                 break
         else:
-            raise _failure(
+            raise _installation_error(
                 f"there is no {' and no '.join(locations)}", "Check the versions, and the mirror if you named one."
             )
     with file.open("rb") as content:
@@ -210,7 +212,7 @@ def _download(archive: Archive, source: str, file: Path, digests: Collection[str
     if not digests and source != OFFICIAL and _copy(f"{location}.sha256", digest_file):
         expected, against = set(_SHA256.findall(digest_file.getvalue().decode("latin-1").lower())), f"{location}.sha256"
     if against is not None and digest not in expected:
-        raise _failure(
+        raise _installation_error(
             f"the SHA-256 of {archive.name} is {digest}, which does not match {against}",
             "Nothing was installed. Give --sha256 once for each of the two archives. If the expected digest is "
             "correct, the archive is damaged or was replaced: do not use it.",
@@ -220,27 +222,27 @@ def _download(archive: Archive, source: str, file: Path, digests: Collection[str
 
 def _copy(location: str, target: BinaryIO, progress: Callable[[int, int | None], None] = lambda *_: None) -> bool:
     """Copy a file from an address or a path; return False if there is no such file."""
-    with _reading(location):
-        opened = _open(location)
+    with _download_errors(location):
+        opened = _open_url_or_path(location)
     if opened is None:
         return False
     stream, size = opened
     done = 0
     with stream:
         while True:
-            with _reading(location):
+            with _download_errors(location):
                 chunk = stream.read(_CHUNK)
             if not chunk:
                 break
             done += target.write(chunk)
             progress(done, size)
     if size is not None and done != size:
-        raise _failure(f"{location} ended after {done:,} of {size:,} bytes")
+        raise _installation_error(f"{location} ended after {done:,} of {size:,} bytes")
     return True
 
 
-def _open(location: str) -> tuple[BinaryIO, int | None] | None:
-    """Return a file's content and size, or None if there is no such file."""
+def _open_url_or_path(location: str) -> tuple[BinaryIO, int | None] | None:
+    """Open a URL or local path, and return its stream and size; None if there is no such file."""
     if "://" not in location:
         path = Path(location)
         return (path.open("rb"), path.stat().st_size) if path.is_file() else None
@@ -253,16 +255,17 @@ def _open(location: str) -> tuple[BinaryIO, int | None] | None:
         raise
     if location.startswith("https://") and not answer.url.startswith("https://"):
         answer.close()
-        raise _failure(f"{location} redirects to an address without TLS")
+        raise _installation_error(f"{location} redirects to an address without TLS")
     return answer, answer.length
 
 
 @contextmanager
-def _reading(location: str) -> Iterator[None]:
+def _download_errors(location: str) -> Iterator[None]:
+    """Context manager that turns errors in reading a URL or path into an installation error with a remedy."""
     try:
         yield
     except (OSError, ValueError, http.client.HTTPException) as error:
-        raise _failure(
+        raise _installation_error(
             f"{location} cannot be read: {http_client.failure_reason(error) or error}",
             http_client.trust_remedy(error) or _TRY_AGAIN,
         ) from error
@@ -275,7 +278,9 @@ def _unpack(file: Path, folder: Path) -> None:
             for member in archive:
                 name = PurePosixPath(member.name)
                 if name.is_absolute() or ".." in name.parts or not (member.isfile() or member.isdir()):
-                    raise _failure(f"{file.name} contains {member.name!r}, which is not a plain file inside it")
+                    raise _installation_error(
+                        f"{file.name} contains {member.name!r}, which is not a plain file inside it"
+                    )
                 if (content := archive.extractfile(member)) is not None:
                     (folder / name).parent.mkdir(parents=True, exist_ok=True)
                     with (folder / name).open("wb") as target:
@@ -285,23 +290,25 @@ def _unpack(file: Path, folder: Path) -> None:
         with gzip.open(file) as whole:
             whole.seek(0, os.SEEK_END)
     except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError) as error:
-        raise _failure(f"{file.name} is damaged, or is not an archive: {error}") from error
+        raise _installation_error(f"{file.name} is damaged, or is not an archive: {error}") from error
 
 
 def _check_programs(archive: Archive, folder: Path) -> None:
+    """Check that an unpacked Fabric archive has all its programs, and that the first one runs on this system."""
     programs = _PROGRAMS[archive.project]
     if missing := [name for name in programs if not (folder / name).is_file()]:
-        raise _failure(f"{archive.name} has no {', '.join(f'bin/{name}' for name in missing)}")
+        raise _installation_error(f"{archive.name} has no {', '.join(f'bin/{name}' for name in missing)}")
     try:
         subprocess.run([folder / programs[0], "version"], capture_output=True, timeout=_SECONDS, check=True)
     except (OSError, subprocess.SubprocessError) as error:
         cause = getattr(error, "stderr", None)
-        raise _failure(
+        raise _installation_error(
             f"{programs[0]} of {archive.name} does not run on this system: "
             f"{cause.decode(errors='replace').strip() if cause else error}",
             "Nothing was installed. Try another release, or build the programs and name their folder in FABRIC_BIN.",
         ) from error
 
 
-def _failure(message: str, remedy: str = _TRY_AGAIN) -> EngineError:
+def _installation_error(message: str, remedy: str = _TRY_AGAIN) -> EngineError:
+    """Return the `EngineError`, with a remedy, for a failed download or installation of Fabric."""
     return EngineError(message, code="FL-NETWORK-INSTALL", remedy=remedy)

@@ -14,6 +14,7 @@ class Layout:
 
     @classmethod
     def of(cls, home: Home) -> Layout:
+        """Return the paths of Fabric's files inside a network's directory."""
         return cls(home.root / "fabric")
 
     @classmethod
@@ -23,16 +24,17 @@ class Layout:
 
     @property
     def ports(self) -> Path:
-        """Path of the file with the ports that consortium.yaml does not name."""
+        """Path of ports.json, which stores the automatically chosen ports that consortium.yaml does not name."""
         return self.root / "ports.json"
 
     @property
     def builder(self) -> Path:
-        """The external builder that every peer runs."""
+        """Path of the external chaincode builder that every peer uses."""
         return self.root / "ccaas_builder"
 
     @property
     def genesis(self) -> Path:
+        """Path of the channel's genesis block."""
         return self.root / "genesis.block"
 
     @property
@@ -41,6 +43,7 @@ class Layout:
         return self.root / "configtx"
 
     def package(self, name: str) -> Path:
+        """Return the path of a chaincode's package file."""
         return self.root / f"{name}.tgz"
 
     def node(self, name: str) -> Path:
@@ -64,5 +67,5 @@ class Layout:
         return self.root / "orderer-admin" / organisation
 
     def chaincode(self, organisation: str) -> Path:
-        """Return the TLS files of an organisation's chaincode process, and the connection files for its peers."""
+        """Return the folder with an organisation's chaincode TLS files and its peers' connection files."""
         return self.root / "chaincode" / organisation

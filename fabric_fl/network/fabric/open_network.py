@@ -27,7 +27,7 @@ class ExistingNetwork:
 
 
 def open_network(home: str | Path, *needed: str) -> ExistingNetwork:
-    """Open the network in `home`.
+    """Load the plan and topology of the existing Fabric network in `home`, and locate Fabric's programs.
 
     Args:
         home: The network's directory.

@@ -34,16 +34,17 @@ class Package:
 
     @property
     def label(self) -> str:
+        """The chaincode package's label: its name and version, joined by an underscore."""
         return f"{self.name}_{VERSION}"
 
     @property
     def id(self) -> str:
-        """The id under which peers install it, and the chaincode process registers."""
+        """The chaincode package ID (label and SHA-256), under which peers install it and its process registers."""
         return f"{self.label}:{hashlib.sha256(self.content).hexdigest()}"
 
 
 def package(name: str, source: str | None = None, connection: Mapping[str, object] | None = None) -> Package:
-    """Return the package of a chaincode as a service.
+    """Build a reproducible Fabric package for a chaincode that runs as an external service.
 
     Args:
         name: The chaincode's name, by which each peer finds out where it listens.
@@ -52,11 +53,12 @@ def package(name: str, source: str | None = None, connection: Mapping[str, objec
             address and a key, so it is for one organisation only.
     """
     described = {"name": name} | ({"source": source} if source else {})
-    code = _archive(
-        {"chaincode.json": _json(described)} | ({"connection.json": _json(connection)} if connection else {})
+    code = _reproducible_tar_gz(
+        {"chaincode.json": _sorted_json_bytes(described)}
+        | ({"connection.json": _sorted_json_bytes(connection)} if connection else {})
     )
     metadata = {"label": f"{name}_{VERSION}", "type": "ccaas"}
-    return Package(name, _archive({"metadata.json": _json(metadata), "code.tar.gz": code}))
+    return Package(name, _reproducible_tar_gz({"metadata.json": _sorted_json_bytes(metadata), "code.tar.gz": code}))
 
 
 def rules_digest() -> str:
@@ -90,11 +92,11 @@ def write_for_peers(folder: Path) -> str:
     return contract.id
 
 
-def _json(value: Mapping[str, object]) -> bytes:
+def _sorted_json_bytes(value: Mapping[str, object]) -> bytes:
     return json.dumps(value, sort_keys=True).encode()
 
 
-def _archive(files: Mapping[str, bytes]) -> bytes:
+def _reproducible_tar_gz(files: Mapping[str, bytes]) -> bytes:
     """Pack files so that equal files give equal bytes."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w", format=tarfile.USTAR_FORMAT) as archive:

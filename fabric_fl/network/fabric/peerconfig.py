@@ -44,7 +44,7 @@ _MESSAGE_BYTES = 100 * 1024 * 1024
 
 
 def render(peer: Peer, topology: Topology, directory: str, builder: str, version: tuple[int, int]) -> str:
-    """Return core.yaml.
+    """Return the text of core.yaml, a Fabric peer's configuration file.
 
     Args:
         peer: The peer that reads it.

@@ -25,7 +25,7 @@ _LOGGING = {
 
 
 def write_configurations(topology: Topology, layout: Layout, version: tuple[int, int]) -> None:
-    """Write every node's configuration, for Fabric of this major and minor version, and the external builder."""
+    """Write the configuration file of every CA, orderer and peer, and copy the external chaincode builder."""
     shutil.copytree(BUILDER, layout.builder, dirs_exist_ok=True)
     for path in [layout.builder, *layout.builder.rglob("*")]:
         path.chmod(0o700)  # not every installer of Python packages leaves scripts executable
@@ -45,7 +45,7 @@ def write_configurations(topology: Topology, layout: Layout, version: tuple[int,
 
 
 def authorities(binaries: Mapping[str, Path], topology: Topology, consortium: Consortium) -> list[Program]:
-    """Return the organisations' CAs."""
+    """Return the process definitions (command and environment) that start the organisations' Fabric CAs."""
     layout = Layout.relative()
     fields = {address: field for field, address in consortium.addresses().items()}
     return [
@@ -64,7 +64,7 @@ def authorities(binaries: Mapping[str, Path], topology: Topology, consortium: Co
 
 
 def nodes(binaries: Mapping[str, Path], topology: Topology, consortium: Consortium) -> list[Program]:
-    """Return orderers and peers."""
+    """Return the process definitions (command and environment) that start the orderers and peers."""
     layout = Layout.relative()
     fields = {address: field for field, address in consortium.addresses().items()}
     orderers = [

@@ -59,7 +59,7 @@ class Renewal:
 def renew(
     home: str | Path = ".network", *, within: datetime.timedelta = SOON, notify: Callable[[str], None] = lambda _: None
 ) -> Renewal:
-    """Renew all certificates of the organisations here that end within some time.
+    """Renew the local organisations' certificates that expire soon, and restart the nodes that use them.
 
     Args:
         home: The network's directory.
@@ -99,6 +99,7 @@ class _Renewer:
         self._restarted: list[str] = []
 
     def run(self) -> Renewal:
+        """Renew the expiring certificates of local CAs, nodes and clients, and restart the affected processes."""
         plan = self._network.plan
         version = nodes_version(self._network.tools, plan.consortium, plan.runtime)
         programs.write_configurations(self._own, self._layout, version)
@@ -119,7 +120,7 @@ class _Renewer:
         )
 
     def _renew_authority(self, authority: Authority) -> None:
-        """Have a CA make its own new TLS certificate: without a valid one it cannot renew any other."""
+        """Restart a CA so that it replaces its own expiring TLS certificate, without which it cannot renew others."""
         path = self._layout.node(authority.name) / _CA_TLS
         if path.exists() and self._is_valid_long_enough(path):
             return
@@ -128,6 +129,7 @@ class _Renewer:
         self._renewed.append(path)
 
     def _renew_enrolments(self, authority: Authority) -> None:
+        """Have one CA issue new certificates for those of its identities whose certificates expire soon."""
         network = self._network
         wanted = enrolments(authority, network.topology, network.home)
         for organisation in network.plan.organisations:
@@ -151,6 +153,7 @@ class _Renewer:
                 self._renewed.append(certificate)
 
     def _is_valid_long_enough(self, path: Path) -> bool:
+        """Return whether a certificate file stays valid beyond the renewal period, and so needs no renewal."""
         return x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc > self._until
 
     def _restart_nodes(self) -> None:
@@ -165,21 +168,22 @@ class _Renewer:
             self._supervisor.startup_error,
         )
         for orderer in self._own.orderers:
-            if self._is_older(orderer.name, [layout.node(orderer.name)]):
+            if self._started_before_certificates(orderer.name, [layout.node(orderer.name)]):
                 self._restart(orderer.name, lambda: True)
                 admission.orderer(orderer)
         for organisation in plan.organisations:
             process, trusted = f"{plan.consortium.chaincode}-{organisation.name}", layout.chaincode(organisation.name)
-            if self._is_older(process, [trusted / "server"]):
+            if self._started_before_certificates(process, [trusted / "server"]):
                 self._restart(process, lambda: True)
             for peer in network.topology.peers_of(organisation.name):
-                if self._is_older(peer.name, [layout.node(peer.name), trusted / "client"]):
+                if self._started_before_certificates(peer.name, [layout.node(peer.name), trusted / "client"]):
                     # the cached build holds the peer's old client certificate; it is rebuilt automatically
                     shutil.rmtree(layout.node(peer.name) / "data" / "externalbuilder" / "builds", ignore_errors=True)
                     self._restart(peer.name, lambda: True)
                     readiness.wait_until_ready(network.home, plan, _SECONDS, self._supervisor.startup_error)
 
-    def _is_older(self, program: str, places: Iterable[Path]) -> bool:
+    def _started_before_certificates(self, program: str, places: Iterable[Path]) -> bool:
+        """Return whether a running process was started before one of its certificate files was last written."""
         running = {process.name: process for process in self._supervisor.processes() if process.state == "RUNNING"}
         if program not in running:
             return False
@@ -193,6 +197,7 @@ class _Renewer:
         return max(made, default=0.0) > started + _ROUNDING_SECONDS
 
     def _restart(self, program: str, serves: Callable[[], bool]) -> None:
+        """Restart a process so that it uses its new certificate, and wait until it serves requests again."""
         self._notify(f"{program} starts again with its new certificate")
         self._supervisor.restart(program)
         if not poll_until(serves, _PAUSE_SECONDS, _SECONDS):
@@ -203,6 +208,7 @@ class _Renewer:
         self._restarted.append(program)
 
     def _is_responding(self, authority: Authority) -> bool:
+        """Return whether a Fabric CA answers a request for its certificates."""
         try:
             CAClient(authority_of(authority, self._layout), authority.msp_id, timeout=5).ca_certificates()
         except CAUnavailable:
@@ -219,6 +225,7 @@ def _certificate_files(enrolment: Enrolment) -> Iterator[tuple[Path, Path, str]]
 
 
 def _read_key(path: Path) -> ec.EllipticCurvePrivateKey:
+    """Read an elliptic-curve private key from a PEM file."""
     key = serialization.load_pem_private_key(path.read_bytes(), None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)  # as `enrol_all` made it
     return key

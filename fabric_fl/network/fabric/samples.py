@@ -37,11 +37,12 @@ class _Organisation:
 
     @property
     def root(self) -> bytes:
-        """The PEM of its CA, which also issues its TLS certificates."""
+        """The root certificate of the organisation's CA in PEM; that CA also issues its TLS certificates."""
         return self.profile.peer.tls_ca_certs or b""
 
     @property
     def member(self) -> clientfiles.Member:
+        """The organisation's name, MSP ID, peer and CA, as needed to write its connection files."""
         peer, authority = self.profile.peer, self.profile.authority
         return clientfiles.Member(
             self.folder.name,
@@ -54,7 +55,7 @@ class _Organisation:
 def attach(
     network: Path, out: Path, *, host: str, port: int, channel: str, notify: Callable[[str], None] = lambda _: None
 ) -> list[Path]:
-    """Enrol a client for each organisation, deploy the contract, and return the organisations' folders.
+    """Deploy the contract on a fabric-samples test network, and return a new profile folder for each organisation.
 
     Each folder's `contract.env` has the variables of that organisation's process of the contract. A second call keeps
     the identities, and upgrades the contract.
@@ -73,7 +74,7 @@ def attach(
         EngineError: `peer` is missing, or one of its commands failed.
         CAUnavailable: A certificate authority does not answer.
     """
-    organisations = _organisations(network, out.absolute())
+    organisations = _read_test_network_organisations(network, out.absolute())
     samples_bin = network.resolve().parent / "bin"
     peer = find_program("peer", {"FABRIC_BIN": str(samples_bin)}) or find_program("peer", os.environ)
     if peer is None:
@@ -95,7 +96,7 @@ def attach(
     return [organisation.folder for organisation in organisations]
 
 
-def _organisations(network: Path, out: Path) -> list[_Organisation]:
+def _read_test_network_organisations(network: Path, out: Path) -> list[_Organisation]:
     profiles = sorted(network.glob("organizations/peerOrganizations/*/connection-*.json"))
     if not profiles or not (network / _ORDERER_ROOT).is_file():
         raise NoNetworkError(f"{network} is not the folder of a test network that has been started", remedy=_START)
@@ -111,7 +112,7 @@ def _organisations(network: Path, out: Path) -> list[_Organisation]:
 
 
 def _enrol(organisation: _Organisation) -> None:
-    """Give the organisation's folder a client with all roles, and a copy of its administrator."""
+    """Enrol a client identity with all roles into an organisation's folder, and copy its admin identity there."""
     profile, folder, roots = organisation.profile, organisation.folder, [organisation.root]
     known = folder / "msp" / "cacerts" / "ca.pem"
     if known.exists() and known.read_bytes() != organisation.root:
@@ -128,6 +129,7 @@ def _enrol(organisation: _Organisation) -> None:
 
 
 def _write_settings(organisation: _Organisation, organisations: Sequence[_Organisation], channel: str) -> None:
+    """Create an organisation's blob folder and its participant.json, unless they exist."""
     (organisation.folder / "blobs").mkdir(exist_ok=True)
     if not (organisation.folder / "participant.json").exists():
         stores = {each.profile.msp_id: f"../{each.folder.name}/blobs" for each in organisations if each != organisation}
@@ -137,7 +139,7 @@ def _write_settings(organisation: _Organisation, organisations: Sequence[_Organi
 
 
 def _prepare_process(organisation: _Organisation, host: str, port: int, members: Sequence[str]) -> Package:
-    """Write the certificates and variables of the organisation's process, and return the package that leads to it."""
+    """Write the TLS files and environment of an organisation's chaincode process; return its chaincode package."""
     tls = organisation.folder / "contract-tls"
     contract = package(_CHAINCODE, rules_digest(), contract_tls.issue(f"{host}:{port}", tls))
     variables = {
@@ -162,19 +164,21 @@ class _Lifecycle:
     channel: str
 
     def next_definition(self, organisation: _Organisation) -> list[str]:
-        """Return the arguments that name the contract's next definition."""
+        """Return the `peer` arguments that specify the chaincode definition with the next sequence number."""
         answer = json.loads(self._run(organisation, "querycommitted", "-C", self.channel, "-O", "json"))
         committed = {each["name"]: each["sequence"] for each in answer.get("chaincode_definitions", ())}
         sequence = committed.get(_CHAINCODE, 0) + 1
         return ["-C", self.channel, "-n", _CHAINCODE, "-v", VERSION, "--sequence", str(sequence)]
 
     def approve(self, organisation: _Organisation, contract: Package, definition: Sequence[str]) -> None:
+        """Install the contract's package on an organisation's peer, and approve its chaincode definition."""
         file = organisation.folder / "contract-tls" / "fl.tgz"
         write_private(file, contract.content)  # It holds the peer's key.
         self._run(organisation, "install", file)
         self._submit(organisation, "approveformyorg", *definition, "--package-id", contract.id)
 
     def commit(self, organisations: Sequence[_Organisation], definition: Sequence[str]) -> None:
+        """Commit the chaincode definition to the channel, endorsed by every organisation's peer."""
         endorsers: list[str | Path] = []
         for each in organisations:
             endorsers += [
@@ -187,10 +191,12 @@ class _Lifecycle:
         self._submit(organisations[-1], "commit", *definition, *endorsers)
 
     def _submit(self, organisation: _Organisation, *arguments: str | Path) -> None:
+        """Run a `peer lifecycle chaincode` command that sends a transaction to the orderer."""
         root = organisation.folder / "tls" / "orderer.pem"
         self._run(organisation, *arguments, "-o", self.orderer.address, "--tls", "--cafile", root)
 
     def _run(self, organisation: _Organisation, *arguments: str | Path) -> str:
+        """Run a `peer lifecycle chaincode` command as an organisation's administrator, and return its output."""
         folder = organisation.folder
         variables = dict(clientfiles.peer_variables(folder, organisation.member, self.orderer, self.channel))
         variables["CORE_PEER_MSPCONFIGPATH"] = str(folder / "admin" / "msp")

@@ -26,7 +26,7 @@ class Received:
 
 
 def share(home: str | Path = ".network") -> bytes:
-    """Return the bundle with the local organisations' certificates. It holds no secret.
+    """Return the bootstrap bundle with the local organisations' public certificates, to send to other machines.
 
     Raises:
         NoNetworkError: There is no network in `home`.
@@ -38,7 +38,7 @@ def share(home: str | Path = ".network") -> bytes:
 
 
 def receive(content: bytes, home: str | Path = ".network") -> Received:
-    """Import another machine's bundle. After the last one, the founder's machine creates the genesis block.
+    """Import another machine's certificate bundle. After the last, the founder's machine creates the genesis block.
 
     Raises:
         NoNetworkError: There is no network in `home`.

@@ -68,11 +68,11 @@ class Tools:
             raise ToolError(f"{shown} cannot be started: {error.strerror}", "") from error
         if done.returncode:
             output = _ANSI.sub("", f"{done.stdout}\n{done.stderr}").strip()
-            raise ToolError(f"{shown}: {_last_line(output)}", output)
+            raise ToolError(f"{shown}: {_last_error_line(output)}", output)
         return done.stdout
 
     def version(self) -> tuple[int, int, int]:
-        """Return Fabric's version.
+        """Return the installed Fabric version (major, minor, patch), as `peer version` prints it.
 
         Raises:
             ToolError: `peer version` prints no version.
@@ -93,7 +93,7 @@ def nodes_version(tools: Tools, consortium: Consortium, runtime: str) -> tuple[i
 
 
 def retry_until(act: Callable[[], str], deadline: float, startup_error: Callable[[], str]) -> str:
-    """Retry a call until it succeeds, and return its result.
+    """Retry a call to a Fabric program until it succeeds, the deadline passes or a node fails to start.
 
     Args:
         act: The call, which raises ToolError on failure.
@@ -114,7 +114,8 @@ def retry_until(act: Callable[[], str], deadline: float, startup_error: Callable
         time.sleep(_PAUSE_SECONDS)
 
 
-def _last_line(output: str) -> str:
+def _last_error_line(output: str) -> str:
+    """Return a program's last line of output that starts with an error prefix, or else its last non-blank line."""
     lines = [line for line in output.splitlines() if line.strip()]
     errors = [line for line in lines if line.startswith(("Error:", "osnadmin: error:"))]
     return (errors or lines or ["it printed nothing"])[-1]

@@ -1,4 +1,4 @@
-"""Which CAs, orderers and peers a network consists of, and where each listens."""
+"""The topology of a Fabric network: its CAs, orderers and peers, and the address on which each listens."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Topology:
 
     @classmethod
     def of(cls, consortium: Consortium, ports: Mapping[str, int]) -> Self:
-        """Return a consortium's topology. `ports` has a port for each name in `local_ports`."""
+        """Build the list of a consortium's CAs, peers and orderers. `ports` has a port for each local endpoint."""
 
         def local(name: str) -> Address:
             return Address(_LOOPBACK, ports[name])
@@ -133,12 +133,15 @@ class Topology:
         )
 
     def authority(self, organisation: str) -> Authority:
+        """Return an organisation's Fabric CA."""
         return next(authority for authority in self.authorities if authority.organisation == organisation)
 
     def orderers_of(self, organisation: str) -> tuple[Orderer, ...]:
+        """Return the orderers that an organisation runs."""
         return tuple(orderer for orderer in self.orderers if orderer.organisation == organisation)
 
     def peers_of(self, organisation: str) -> tuple[Peer, ...]:
+        """Return the peers that an organisation runs."""
         return tuple(peer for peer in self.peers if peer.organisation == organisation)
 
 
@@ -164,7 +167,7 @@ def load_topology(consortium: Consortium, layout: Layout) -> Topology:
 
 
 def assign_ports(layout: Layout, consortium: Consortium) -> dict[str, int]:
-    """Return a port for each of `local_ports`: the first time any free ones, from then on the same."""
+    """Return the ports of the nodes' local endpoints: free ones at first, and the same stored ones afterwards."""
     names = local_ports(consortium)
     known: dict[str, int] = json.loads(layout.ports.read_text()) if layout.ports.exists() else {}
     missing = [name for name in names if name not in known]

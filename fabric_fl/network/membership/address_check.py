@@ -42,13 +42,13 @@ def addresses_of(host: str) -> list[str]:
 
 
 def newcomer_addresses(newcomer: Organisation, lookup: Lookup = addresses_of) -> list[NewcomerAddress]:
-    """Return every address of a newcomer's that others call.
+    """Return a joining organisation's peer and blob store addresses, each classified as private or public.
 
     Raises:
         InvitationError: Its blob URL has a scheme that is not allowed, or is plain HTTP on a public host.
     """
-    listed = [_classify("peer", str(peer), peer.host, lookup) for peer in newcomer.peers]
-    return listed + list(_store(newcomer.blobs, lookup) if newcomer.blobs else ())
+    listed = [_classify_address("peer", str(peer), peer.host, lookup) for peer in newcomer.peers]
+    return listed + list(_blob_store_addresses(newcomer.blobs, lookup) if newcomer.blobs else ())
 
 
 def reject_private_addresses(newcomer: Organisation, lookup: Lookup = addresses_of) -> None:
@@ -74,10 +74,11 @@ def reject_private_addresses(newcomer: Organisation, lookup: Lookup = addresses_
 
 def is_private(members: Iterable[Organisation], lookup: Lookup = addresses_of) -> bool:
     """Return whether any of these members already has a peer at a loopback or private address."""
-    return any(_classify("peer", "", peer.host, lookup).inside for member in members for peer in member.peers)
+    return any(_classify_address("peer", "", peer.host, lookup).inside for member in members for peer in member.peers)
 
 
-def _store(url: str, lookup: Lookup) -> Iterator[NewcomerAddress]:
+def _blob_store_addresses(url: str, lookup: Lookup) -> Iterator[NewcomerAddress]:
+    """Validate a newcomer's blob store URL, and return its addresses, classified as private or public."""
     parts = urlsplit(url)
     if "::" in url or not (parts.scheme in ("http", "https") or driver_of(url)):
         raise InvitationError(
@@ -85,7 +86,9 @@ def _store(url: str, lookup: Lookup) -> Iterator[NewcomerAddress]:
         )
     is_web = parts.scheme in ("http", "https")
     store = (
-        _classify("blobs", url, parts.hostname or "", lookup) if is_web else NewcomerAddress("blobs", url, inside=False)
+        _classify_address("blobs", url, parts.hostname or "", lookup)
+        if is_web
+        else NewcomerAddress("blobs", url, inside=False)
     )
     if parts.scheme == "http" and not store.inside:
         raise InvitationError(
@@ -95,7 +98,8 @@ def _store(url: str, lookup: Lookup) -> Iterator[NewcomerAddress]:
     yield store
 
 
-def _classify(what: str, address: str, host: str, lookup: Lookup) -> NewcomerAddress:
+def _classify_address(what: str, address: str, host: str, lookup: Lookup) -> NewcomerAddress:
+    """Resolve a host, and record whether it is loopback or private, or cannot be resolved."""
     ip_addresses = [host] if _is_ip_address(host) else list(lookup(host))
     is_local = host.lower() == "localhost"
     inside = is_local or any(not ipaddress.ip_address(each.split("%")[0]).is_global for each in ip_addresses)

@@ -1,4 +1,4 @@
-"""The message after organisations are added to a network, with the commands that make them voting members."""
+"""Compose the message that is shown after organisations are added, with the commands that give them a vote."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from fl_chaincode.records import ADMIT
 
 
 def welcome(home: Home, plan: Plan, newcomers: Sequence[Organisation]) -> str:
-    """Return what newcomers can do now, and the commands by which the others let them vote.
+    """Return the message about newly added organisations: what they can do, and the commands that give them a vote.
 
     An organisation that was admitted by a motion needs no commands: it can vote as soon as it has registered.
     """

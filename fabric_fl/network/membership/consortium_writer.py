@@ -27,7 +27,7 @@ def with_member(text: str, organisation: Organisation) -> str:
     if items:
         indent, _, end = items[-1]
         lines[end] = lines[end].rstrip("\r\n") + "\n"
-        lines[end + 1 : end + 1] = _entry(organisation, indent)
+        lines[end + 1 : end + 1] = _organisation_yaml_lines(organisation, indent)
     return _text_or_regenerated("".join(lines), wanted)
 
 
@@ -55,13 +55,13 @@ def render_consortium(consortium: Consortium) -> str:
     if consortium.endorsement != "majority":
         lines.append(f"endorsement: {_scalar(consortium.endorsement)}")
     if consortium.orderers:
-        lines.append(f"orderers: {_listed(consortium.orderers)}")
+        lines.append(f"orderers: {_yaml_flow_list(consortium.orderers)}")
     if consortium.batch != Batch():
         lines.append(f"batch: {json.dumps(dataclasses.asdict(consortium.batch))}")
     if consortium.fabric is not None:
         lines.append(f"fabric: {json.dumps(dataclasses.asdict(consortium.fabric))}")
     lines.append("organisations:")
-    entries = [line for organisation in consortium.organisations for line in _entry(organisation, 2)]
+    entries = [line for organisation in consortium.organisations for line in _organisation_yaml_lines(organisation, 2)]
     return "\n".join(lines) + "\n" + "".join(entries)
 
 
@@ -90,7 +90,7 @@ def _entry_positions(text: str) -> list[tuple[int, int, int]]:
 
 
 def _last_lines(node: Any) -> Iterator[int]:
-    """Yield the lines on which a node's parts end; a block's own end lies after the comments that follow it."""
+    """Yield the last line number of each value in a YAML node; a block's own end would include later comments."""
     if isinstance(node, yaml.ScalarNode) or node.flow_style:
         yield node.end_mark.line
     elif isinstance(node, yaml.MappingNode):
@@ -101,12 +101,12 @@ def _last_lines(node: Any) -> Iterator[int]:
             yield from _last_lines(part)
 
 
-def _entry(organisation: Organisation, indent: int) -> list[str]:
+def _organisation_yaml_lines(organisation: Organisation, indent: int) -> list[str]:
     fields = {
         "name": _scalar(organisation.name),
         "msp_id": _scalar(organisation.msp_id),
-        "peers": _listed(organisation.peers),
-        "orderers": _listed(organisation.orderers) if organisation.orderers else "",
+        "peers": _yaml_flow_list(organisation.peers),
+        "orderers": _yaml_flow_list(organisation.orderers) if organisation.orderers else "",
         "ca": _scalar(str(organisation.ca)),
         "chaincode": _scalar(str(organisation.chaincode)),
         "blobs": _scalar(organisation.blobs) if organisation.blobs else "",
@@ -115,7 +115,7 @@ def _entry(organisation: Organisation, indent: int) -> list[str]:
     return [" " * indent + ("- " if number == 0 else "  ") + line for number, line in enumerate(lines)]
 
 
-def _listed(values: tuple[Any, ...]) -> str:
+def _yaml_flow_list(values: tuple[Any, ...]) -> str:
     return f"[{', '.join(_scalar(str(value)) for value in values)}]"
 
 

@@ -84,21 +84,22 @@ class Invitation:
 
     @property
     def digest(self) -> str:
-        """SHA-256 of the file, by which a request refers to it. Only those who have had the file know it."""
+        """The invitation file's SHA-256, by which a join request refers to it. Only holders of the file know it."""
         return hashlib.sha256(self.to_bytes()).hexdigest()
 
     def to_bytes(self) -> bytes:
+        """Return the contents of the invitation file, as canonical JSON."""
         record = {"schema": SCHEMA, "kind": _INVITATION, **vars(self), "ends": self.ends.isoformat()}
         return _canonical_json(record).encode()
 
     @classmethod
     def from_bytes(cls, content: bytes) -> Self:
-        """Read the file.
+        """Parse an invitation file, and verify the inviting member's signature.
 
         Raises:
             InvitationError: It is another file, or was changed.
         """
-        record = _read(content, _INVITATION)
+        record = _parse_invitation_or_request(content, _INVITATION)
         try:
             invitation = cls(
                 **{**record, "parts": tuple(record["parts"]), "ends": datetime.date.fromisoformat(record["ends"])}
@@ -123,6 +124,7 @@ class Invitation:
             )
 
     def _signed_bytes(self) -> bytes:
+        """Return the bytes that the invitation's signature covers: the file with an empty signature."""
         return dataclasses.replace(self, signature="").to_bytes()
 
 
@@ -175,18 +177,18 @@ class Request:
         Raises:
             InvitationError: It is another file, or was changed.
         """
-        record = _read(content.encode() if isinstance(content, str) else content, _REQUEST)
+        record = _parse_invitation_or_request(content.encode() if isinstance(content, str) else content, _REQUEST)
         try:
             entry = record["entry"]
             organisation = Organisation(
-                name=_text(entry["name"]),
-                msp_id=_text(entry["msp_id"]),
-                peers=tuple(map(_address, entry["peers"])),
-                ca=_address(entry["ca"]),
-                chaincode=_address(entry["chaincode"]),
-                blobs=None if entry["blobs"] is None else _text(entry["blobs"]),
+                name=_require_string(entry["name"]),
+                msp_id=_require_string(entry["msp_id"]),
+                peers=tuple(map(_parse_host_and_port, entry["peers"])),
+                ca=_parse_host_and_port(entry["ca"]),
+                chaincode=_parse_host_and_port(entry["chaincode"]),
+                blobs=None if entry["blobs"] is None else _require_string(entry["blobs"]),
             )
-            texts = {name: _text(record[name]) for name in ("invitation", "name", "contact", "root")}
+            texts = {name: _require_string(record[name]) for name in ("invitation", "name", "contact", "root")}
             request = cls(entry=organisation, **texts)
         except (TypeError, KeyError, ValueError, AttributeError) as error:
             raise InvitationError(_CHANGED) from error
@@ -198,7 +200,7 @@ class Request:
 
 
 def may_be_sent_to(page: str, engine: str) -> bool:
-    """Whether a newcomer's program may send its request to a page: over TLS, or to a devnet on the same machine."""
+    """Return whether a join request may be posted to a URL: only over HTTPS, or to a devnet on this machine."""
     parts = urlsplit(page)
     return parts.scheme == "https" or (engine == "devnet" and is_loopback(parts.hostname or ""))
 
@@ -221,11 +223,12 @@ def six_words(text: str) -> tuple[str, ...]:
 
 
 def _canonical_json(record: Mapping[str, Any]) -> str:
+    """Serialise a dictionary as compact JSON with sorted keys."""
     return json.dumps(record, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
 
 
-def _read(content: bytes, kind: str) -> dict[str, Any]:
-    """Return the fields of one of the two files.
+def _parse_invitation_or_request(content: bytes, kind: str) -> dict[str, Any]:
+    """Parse the JSON of an invitation or a join request, check its kind and schema, and return its fields.
 
     Raises:
         InvitationError: It is none, or the other one.
@@ -244,12 +247,12 @@ def _read(content: bytes, kind: str) -> dict[str, Any]:
     return dict(record)
 
 
-def _text(value: Any) -> str:
+def _require_string(value: Any) -> str:
     if not isinstance(value, str):
         raise TypeError(value)
     return value
 
 
-def _address(text: Any) -> Address:
-    host, _, port = _text(text).rpartition(":")
+def _parse_host_and_port(text: Any) -> Address:
+    host, _, port = _require_string(text).rpartition(":")
     return Address(host, int(port))

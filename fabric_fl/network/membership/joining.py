@@ -38,7 +38,7 @@ _NO_MEMBER = "FORBIDDEN"
 
 
 def short_name(name: str) -> str:
-    """Return a name for files and addresses: st-lukas for "St. Lukas"."""
+    """Convert an organisation's name to a slug for files and addresses: "st-lukas" for "St. Lukas"."""
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode().lower()
     return re.sub("[^a-z0-9]+", "-", plain).strip("-")[:_MAX_NAME_LENGTH].strip("-")
 
@@ -73,7 +73,7 @@ class Newcomer:
 
     @property
     def needs_address(self) -> bool:
-        """Whether the newcomer must say by which name the others reach its machine."""
+        """Whether the joining organisation must give a host name, because the members run on other machines."""
         members = read_consortium(self._invitation.consortium).organisations
         return self._on_fabric and any(member.peers[0].host != _LOCAL for member in members)
 
@@ -115,11 +115,11 @@ class Newcomer:
             blobs=blobs,
         )
         text = with_member(self._invitation.consortium, entry)
-        root = self._own_part(text, entry) if self._on_fabric else ""
+        root = self._create_certificates(text, entry) if self._on_fabric else ""
         return Request(self._invitation.digest, name, contact, entry, root)
 
-    def _own_part(self, text: str, entry: Organisation) -> str:
-        """Start the newcomer's CA and have its certificates made; return their root."""
+    def _create_certificates(self, text: str, entry: Organisation) -> str:
+        """Start the joining organisation's CA, have it issue the certificates, and return its root certificate."""
         if self._file.exists() and read_consortium(self._file.read_text()) != read_consortium(text):
             raise InvitationError(
                 f"{shown(self._file)} describes another network",
@@ -135,7 +135,7 @@ class Newcomer:
         return network.layout.ca_certificate(network.topology.authority(entry.name).name).read_text()
 
     def send(self, request: Request) -> bool:
-        """Send the request to the member's page; return False where people have to send the file."""
+        """Post the join request to the inviting member's web interface; return False if it must be sent by hand."""
         page = self._invitation.page
         if not may_be_sent_to(page, self._invitation.engine):
             return False
@@ -153,7 +153,7 @@ class Newcomer:
             return False
 
     def is_admitted(self, request: Request) -> bool:
-        """Whether the channel has the newcomer as a member.
+        """Return whether the joining organisation has become a member of the channel.
 
         Raises:
             NotReadyError: No orderer of the members answers.
@@ -184,6 +184,7 @@ class Newcomer:
         ) from problem
 
     def _is_on_devnet(self, request: Request) -> bool:
+        """Return whether the local devnet lists the joining organisation as a member and has written its profile."""
         try:
             known = load(self._home).consortium.msp_ids
         except NoNetworkError as error:
@@ -204,7 +205,7 @@ class Newcomer:
         clients.write_folders(plan.consortium, topology, network.home, [own])  # `peer` finds its configuration there
 
     def begin(self, request: Request) -> Path:
-        """Start the newcomer's part on the channel, register it, and return its folder."""
+        """Start the admitted organisation's nodes, register it on the ledger, and return its profile folder."""
         from fabric_fl.ledger import FLLedger
         from hlf.gateway import connect
 
@@ -224,11 +225,11 @@ class Newcomer:
         return profile
 
     def profile(self, request: Request) -> Path:
-        """Return the newcomer's folder, with which it takes part."""
+        """Return the path of the joining organisation's profile folder."""
         return self._home.organisation(request.entry.name)
 
     def wait(self, request: Request, pause_s: float = 2.0) -> None:
-        """Return when the newcomer is a member, however long the others take."""
+        """Poll, without a time limit, until the joining organisation has been admitted to the channel."""
         last_message = ""
         while True:
             try:

@@ -63,7 +63,7 @@ class MembershipProposal:
 
     @property
     def motion_id(self) -> str:
-        """The motion's request_id, also before there is one."""
+        """The request ID of the proposal's motion on the ledger, which is known even before the first vote."""
         return self.motion.request_id if self.motion else self.request.motion if self.request else ""
 
     @property
@@ -73,12 +73,12 @@ class MembershipProposal:
 
     @cached_property
     def words(self) -> tuple[str, ...]:
-        """The six words to compare with the newcomer's; empty for a dismissal."""
+        """The six-word fingerprint of the join request, to compare with the newcomer's; empty for a dismissal."""
         return self.request.words if self.request else ()
 
     @cached_property
     def addresses(self) -> tuple[address_check.NewcomerAddress, ...]:
-        """Every address of the newcomer that one's own programs will call."""
+        """The newcomer's peer and blob store addresses, which this member would connect to; empty for a dismissal."""
         return tuple(address_check.newcomer_addresses(self.request.entry)) if self.request else ()
 
 
@@ -109,13 +109,14 @@ class Members:
         self._on_fabric = load(self._home).engine == "fabric"
 
     @cached_property
-    def _channel(self) -> ChannelMembers:
+    def _channel_members(self) -> ChannelMembers:
+        """A `ChannelMembers` object, which reads and changes the Fabric channel's membership as this member."""
         return ChannelMembers(self._home.root)
 
     def invite(
         self, guest: str, contact: str = "", *, days: int = INVITATION_DAYS, model: bytes = b"", page: str = ""
     ) -> Invitation:
-        """Return an invitation, good for one newcomer; a copy stays in the profile's folder.
+        """Create a signed invitation for one organisation to join the network; keep a copy in the profile folder.
 
         Args:
             guest: Name of the invited organisation.
@@ -148,15 +149,17 @@ class Members:
                 genesis=base64.b64encode(network.layout.genesis.read_bytes()).decode(),
             )
         invitation = invitation.signed(self._profile.admin)
-        make_private(self._invitation(invitation.digest).parent)
-        write_atomically(self._invitation(invitation.digest), invitation.to_bytes(), mode=PRIVATE)
+        make_private(self._invitation_path(invitation.digest).parent)
+        write_atomically(self._invitation_path(invitation.digest), invitation.to_bytes(), mode=PRIVATE)
         return invitation
 
-    def _invitation(self, digest: str) -> Path:
+    def _invitation_path(self, digest: str) -> Path:
         return self._profile.folder / _INVITATIONS / f"{digest}.fl"
 
     def receive_request(self, content: str | bytes, *, by_stranger: bool = False) -> MembershipProposal:
-        """Return the proposal for a request file that answers this member's invitation or is already on the ledger.
+        """Accept a newcomer's join request file, and return the proposal to admit it.
+
+        The request must answer one of this member's invitations, or be on the ledger already.
 
         Args:
             content: Content of the request file.
@@ -167,7 +170,7 @@ class Members:
             ConsortiumError: Its entry does not fit into consortium.yaml.
         """
         request = Request.from_text(content)
-        kept = self._invitation(request.invitation)
+        kept = self._invitation_path(request.invitation)
         for question in () if by_stranger and not kept.exists() else self.questions(decided=True):
             if question.request is not None and question.request.invitation == request.invitation:
                 if question.request != request:
@@ -181,21 +184,23 @@ class Members:
             )
         invitation = Invitation.from_bytes(kept.read_bytes())
         invitation.check_not_expired(datetime.datetime.now().astimezone().date())
-        answer = self._answer(request.invitation)
+        answer = self._join_request_path(request.invitation)
         if answer.exists() and answer.read_text(encoding="utf-8") != request.text:
             raise _already_answered_error(Request.from_text(answer.read_bytes()).name)
-        self._check(request)
-        write_atomically(self._answer(request.invitation), request.text, mode=PRIVATE)
+        self._check_join_request(request)
+        write_atomically(self._join_request_path(request.invitation), request.text, mode=PRIVATE)
         return self._unvoted_proposal(request)
 
-    def _answer(self, digest: str) -> Path:
-        return self._invitation(digest).with_suffix(".request")
+    def _join_request_path(self, digest: str) -> Path:
+        """Return the path at which the join request that answers an invitation is stored."""
+        return self._invitation_path(digest).with_suffix(".request")
 
     def _unvoted_proposal(self, request: Request) -> MembershipProposal:
+        """Return the proposal to admit a newcomer whose join request has no motion on the ledger yet."""
         return MembershipProposal(None, request, request.entry.msp_id, self._ledger.consortium().majority)
 
-    def _check(self, request: Request) -> None:
-        """Refuse a newcomer whose entry does not fit, or whose name is that of a former member."""
+    def _check_join_request(self, request: Request) -> None:
+        """Reject a join request whose entry does not fit consortium.yaml, or whose MSP ID was registered before."""
         with_member(render_consortium(load(self._home).consortium), request.entry)
         address_check.newcomer_addresses(request.entry)
         if any(each.msp_id == request.entry.msp_id for each in self._ledger.participants()):
@@ -210,15 +215,24 @@ class Members:
         A motion that cannot be read is left out, and `question` says why.
         """
         needed = self._ledger.consortium().majority
-        motions = (each for each in self._motions() if decided or (each.votes and not each.carried))
-        return [question for motion in motions if isinstance(question := _read(motion, needed), MembershipProposal)]
+        motions = (each for each in self._membership_motions() if decided or (each.votes and not each.carried))
+        return [
+            question
+            for motion in motions
+            if isinstance(question := _proposal_from_motion(motion, needed), MembershipProposal)
+        ]
 
-    def _motions(self) -> list[Motion]:
+    def _membership_motions(self) -> list[Motion]:
+        """Return the ledger's motions to admit or dismiss an organisation."""
         return [motion for motion in self._ledger.motions() if motion.kind in ON_THE_CHANNEL]
 
-    def _unreadable(self) -> list[tuple[Motion, str]]:
-        """Return the motions that cannot be read, each with the reason."""
-        return [(motion, reason) for motion in self._motions() if isinstance(reason := _read(motion, 0), str)]
+    def _unreadable_motions(self) -> list[tuple[Motion, str]]:
+        """Return the motions to admit an organisation whose join request is unusable, each with the reason."""
+        return [
+            (motion, reason)
+            for motion in self._membership_motions()
+            if isinstance(reason := _proposal_from_motion(motion, 0), str)
+        ]
 
     def unanswered(self, motions: Iterable[Motion] | None = None) -> list[MembershipProposal]:
         """Return the requests that answer this member's invitations, and on which no member has voted yet.
@@ -232,7 +246,7 @@ class Members:
         return [self._unvoted_proposal(request) for request in requests if request.motion not in known]
 
     def question(self, who: str) -> MembershipProposal:
-        """Return the proposal that matches an MSP ID, a name or a motion's ID, preferring one that is not yet carried.
+        """Find the membership proposal for an MSP ID, a name or a motion's ID, preferring one not yet carried.
 
         Raises:
             InvitationError: There is none.
@@ -243,7 +257,7 @@ class Members:
             for question in self.unanswered():
                 if who in (question.motion_id, question.name, question.subject):
                     return question
-            for motion, reason in self._unreadable():
+            for motion, reason in self._unreadable_motions():
                 if who in (motion.subject, motion.request_id):
                     raise InvitationError(reason, remedy="Ask the member who proposed it. Other motions still work.")
             raise InvitationError(
@@ -253,7 +267,7 @@ class Members:
         return min(about, key=lambda each: each.motion is not None and each.motion.carried)
 
     def agree(self, question: MembershipProposal, *, inside: bool = False) -> Motion:
-        """Vote for a proposal. On Fabric, also sign the channel update that this machine computes for it.
+        """Vote to admit or dismiss an organisation. On Fabric, also sign the channel configuration update for it.
 
         Args:
             question: The proposal.
@@ -268,27 +282,28 @@ class Members:
         if self._on_fabric and not inside and not self.has_agreed(question):
             address_check.reject_private_addresses(request.entry)
         if inside:  # a vote after the majority is not recorded on the ledger
-            make_private(self._confirmation(request).parent)
-            write_atomically(self._confirmation(request), request.text, mode=PRIVATE)
+            make_private(self._confirmation_path(request).parent)
+            write_atomically(self._confirmation_path(request), request.text, mode=PRIVATE)
         signature = None
         if self._on_fabric:
-            now = self._channel.current_config()
+            now = self._channel_members.current_config()
             if request.entry.msp_id not in now.organizations:
-                change = self._channel.admission(now, request.entry, request.root)
+                change = self._channel_members.admission(now, request.entry, request.root)
                 signature = sign(change, self._profile.admin)
         return self._ledger.vote_on_motion(
             request.motion, ADMIT, request.entry.msp_id, attachment=request.text, signature=signature
         )
 
-    def _confirmation(self, request: Request) -> Path:
-        return self._invitation(request.invitation).with_suffix(".confirmed")
+    def _confirmation_path(self, request: Request) -> Path:
+        """Return the path of the file which records that this member has accepted a newcomer's private addresses."""
+        return self._invitation_path(request.invitation).with_suffix(".confirmed")
 
     def has_agreed(self, question: MembershipProposal) -> bool:
         """Return whether this member has already voted for a proposal."""
         return question.motion is not None and self._profile.msp_id in question.motion.votes
 
     def refuse(self, question: MembershipProposal) -> Motion:
-        """Vote against a proposal, and withdraw this member's signature."""
+        """Vote against admitting or dismissing an organisation, and withdraw this member's signature for it."""
         if question.motion is None:
             raise InvitationError(
                 f"nobody has agreed to admit {question.name} yet, so there is nothing to refuse",
@@ -307,9 +322,9 @@ class Members:
             raise InvitationError(f"{msp_id} is not a member", remedy="`fabric-fl consortium show` lists the members.")
         signature = None
         if self._on_fabric:
-            now = self._channel.current_config()
+            now = self._channel_members.current_config()
             if msp_id in now.organizations:
-                signature = sign(self._channel.dismissal(now, msp_id), self._profile.admin)
+                signature = sign(self._channel_members.dismissal(now, msp_id), self._profile.admin)
         request_id = self._ledger.request_for(DISMISS, msp_id)
         return self._ledger.vote_on_motion(request_id, DISMISS, msp_id, signature=signature)
 
@@ -319,12 +334,12 @@ class Members:
         if not self._on_fabric or not any(each.orderers for each in members if each.msp_id == self._profile.msp_id):
             return False
         try:
-            return runs_orderers(self._channel.current_config().config, self._profile.msp_id)
+            return runs_orderers(self._channel_members.current_config().config, self._profile.msp_id)
         except NetworkError:  # the channel cannot be queried now, so rely on consortium.yaml
             return True
 
     def check_leaving(self) -> None:
-        """Refuse to leave while others depend on this member.
+        """Raise an error if this member runs orderers of the channel, and therefore cannot leave yet.
 
         Raises:
             NetworkError: It runs orderers.
@@ -343,7 +358,7 @@ class Members:
             self.dismiss(self._profile.msp_id)
 
     def apply_motion(self, motion: Motion) -> str:
-        """Apply a motion as far as possible. Return a sentence about what it still waits for, or "" when it is done."""
+        """Apply a membership motion to the channel and the local network; return what it waits for, or "" if done."""
         missing = self._ledger.consortium().majority - len(motion.votes)
         if not motion.carried:
             against = f" Against it: {', '.join(motion.against)}." if motion.against else ""
@@ -355,7 +370,7 @@ class Members:
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        """Let one command or page at a time change consortium.yaml."""
+        """Hold a file lock, so that only one command or web request at a time changes consortium.yaml."""
         with (self._home.root / ".members").open("w") as file:
             portability.lock(file, wait=True)
             yield
@@ -380,7 +395,7 @@ class Members:
     def keep_following(
         self, notify: Callable[[str], None], pause_s: float, *, continue_on_error: bool = False
     ) -> Iterator[list[str]]:
-        """Call `follow` repeatedly, and yield its result each time.
+        """Keep applying carried membership motions to the local network, and yield what still waits each time.
 
         Args:
             notify: Receives each sentence once, when it first appears.
@@ -404,16 +419,16 @@ class Members:
 
     def _submit_channel_update(self, motion: Motion) -> str:
         """Submit the channel update once enough administrators have signed. Return what it waits for, or "" if done."""
-        now = self._channel.current_config()
+        now = self._channel_members.current_config()
         if (motion.subject in now.organizations) == (motion.kind == ADMIT):
             return ""
         if motion.kind == ADMIT:
             request = Request.from_text(motion.attachment or "")
-            change = self._channel.admission(now, request.entry, request.root)
+            change = self._channel_members.admission(now, request.entry, request.root)
         else:
-            change = self._channel.dismissal(now, motion.subject)
+            change = self._channel_members.dismissal(now, motion.subject)
         signatures = motion.signatures or {}
-        if self._channel.send(now, change, signatures):
+        if self._channel_members.send(now, change, signatures):
             return "The change was submitted to the channel's orderers."
         late = [who for who, text in signatures.items() if not is_signed(text, change)]
         if late:
@@ -442,12 +457,12 @@ class Members:
             )
             topology = load_topology(grown, network.layout)
             bootstrap_bundle.store_certificates(part_of_newcomer(newcomer, request.root), topology, network.layout)
-        self._up(lambda text: with_member(text, newcomer))
+        self._reconfigure_network(lambda text: with_member(text, newcomer))
         return ""
 
     def _has_confirmed(self, motion: Motion, request: Request) -> bool:
-        """Return whether this member has accepted a newcomer's addresses, or a private network among all members."""
-        me, file = self._profile.msp_id, self._confirmation(request)
+        """Return whether this member has accepted a newcomer's addresses, or the members already use private ones."""
+        me, file = self._profile.msp_id, self._confirmation_path(request)
         if me in motion.votes or (file.exists() and file.read_text(encoding="utf-8") == request.text):
             return True
         return address_check.is_private(each for each in load(self._home).consortium.organisations if each.msp_id != me)
@@ -457,11 +472,11 @@ class Members:
         members = load(self._home).consortium.organisations
         gone = [organisation for organisation in members if organisation.msp_id == msp_id]
         if self._on_fabric and gone and msp_id != self._profile.msp_id:
-            self._up(lambda text: without_member(text, gone[0].name))
+            self._reconfigure_network(lambda text: without_member(text, gone[0].name))
         return ""
 
-    def _up(self, change: Callable[[str], str]) -> None:
-        """Apply a change to consortium.yaml, and run `up` with the result."""
+    def _reconfigure_network(self, change: Callable[[str], str]) -> None:
+        """Apply a change to consortium.yaml, and bring the running network into line with it, as `network up` does."""
         requested = load_requested(self._home)
         file = self._home.root.parent / "network" / "consortium.yaml"
         if not file.exists():
@@ -485,8 +500,11 @@ class Members:
         )
 
 
-def _read(motion: Motion, needed: int) -> MembershipProposal | str:
-    """Return what a motion asks, or why it cannot be read. Any member may have written its attachment."""
+def _proposal_from_motion(motion: Motion, needed: int) -> MembershipProposal | str:
+    """Convert a ledger motion to a `MembershipProposal`, or return a message that says why it is unusable.
+
+    Any member may have written the motion's attachment.
+    """
     if motion.kind == DISMISS:
         return MembershipProposal(motion, None, motion.subject, needed)
     cannot = f"The motion {motion.request_id} to admit {motion.subject} cannot be used"
@@ -502,6 +520,7 @@ def _read(motion: Motion, needed: int) -> MembershipProposal | str:
 
 
 def _already_answered_error(name: str) -> InvitationError:
+    """Return the error for an invitation that another newcomer has already used."""
     return InvitationError(
         f"{name} has already answered this invitation, which is valid for one newcomer",
         remedy="Make another invitation: `fabric-fl invite NAME`.",

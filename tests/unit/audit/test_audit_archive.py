@@ -49,7 +49,7 @@ def with_manifest(path: Path, manifest: bytes, rest: bytes = archive.END) -> Pat
     digest = f"{hashlib.sha256(manifest).hexdigest()}  manifest.json\n".encode()
     with path.open("wb") as file:
         for name, content in (("manifest.json", manifest), ("manifest.sha256", digest)):
-            file.write(archive._header(name, len(content)) + content + bytes(-len(content) % 512))
+            file.write(archive._canonical_tar_header(name, len(content)) + content + bytes(-len(content) % 512))
         file.write(rest)
     return path
 

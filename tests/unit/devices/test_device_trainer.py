@@ -81,7 +81,7 @@ def test_restarted_device_sends_the_same_update(plant: Plant) -> None:
 
     def dies(machine: Device, step: str) -> None:
         """Let a machine die before it makes the call whose path begins so."""
-        call = machine._call
+        call = machine._send_request
 
         def until(method: str, path: str, *rest: object, **named: object) -> object:
             if path.startswith(step):
@@ -89,7 +89,7 @@ def test_restarted_device_sends_the_same_update(plant: Plant) -> None:
             sent.append(path)
             return call(method, path, *rest, **named)
 
-        machine._call = until
+        machine._send_request = until
         with pytest.raises(KeyboardInterrupt):
             machine.step()
 

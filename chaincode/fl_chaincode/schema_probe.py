@@ -77,7 +77,7 @@ def _run_decoder(what: str, decode: Callable[[str, Any], Any], chosen: Mapping[P
 
 
 def _distinct_variants(variants: Sequence[Schema], field: str, choices: Sequence[str]) -> list[Schema]:
-    """Return an argument's distinct schema variants, each with the values of the choice fields that lead to it."""
+    """Return an argument's distinct schema variants, each with the values of `field` that lead to it."""
     distinct: list[Schema] = []
     taken: list[list[str]] = []
     for variant, choice in zip(variants, choices, strict=True):

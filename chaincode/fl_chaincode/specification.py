@@ -370,7 +370,7 @@ class Task(Record):
 
     @property
     def lot(self) -> str:
-        """The seed text of the task's public random choices, such as the selection of trainers. No ID has a colon."""
+        """The seed of the task's public random choices, such as trainer selection: its ID, or ``seed:N`` if set."""
         return self.id if self.seed is None else f"seed:{self.seed}"
 
     @property
@@ -385,7 +385,7 @@ class Task(Record):
 
     @property
     def cost(self) -> tuple[int, ...]:
-        """The privacy cost of one update, as one Rényi divergence for each order; empty for a task without noise."""
+        """The privacy cost of one update, as one Rényi divergence for each order; all 0 for a task without noise."""
         if self.privacy is None:
             return (0,) * len(privacy_accountant.ORDERS)
         steps = self.training.epochs * self.privacy.batches

@@ -101,7 +101,7 @@ def confirm(state: Writer, caller: Caller, request_id: str, reference: str) -> O
 
 
 def cancel(state: Writer, caller: Caller, seller: str, request_id: str) -> Offer:
-    """Ask to cancel an accepted token offer; once buyer and seller have both asked, the seller gets the tokens."""
+    """Ask to cancel an accepted token offer; once buyer and seller have both asked, the seller gets the tokens back."""
     offer = _read_offer(state, seller, request_id)
     if caller.msp_id not in (offer.seller, offer.buyer):
         raise FLError("FL-MARKET-PARTY", f"{caller.msp_id} neither sells nor buys here")
@@ -116,7 +116,7 @@ def cancel(state: Writer, caller: Caller, seller: str, request_id: str) -> Offer
 
 
 def vote(state: Writer, caller: Caller, seller: str, request_id: str, outcome: str) -> Ballot:
-    """Vote, as a member of the consortium, to settle or to cancel a disputed token offer."""
+    """Vote, as a member of the consortium, to settle or to cancel an accepted token offer that has not ended."""
     offer = _read_offer(state, seller, request_id)
     ballot = disputes.ballot(state, caller, OFFER, seller, request_id, outcome)
     if not disputes.was_cast(state, ballot):

@@ -118,7 +118,7 @@ def pay(state: Writer, owner: str, inputs: Sequence[str], to: str, amount: int, 
 
 
 def spend(state: Writer, owner: str, inputs: Sequence[str], amount: int, cause: str) -> Entry | None:
-    """Delete unspent token entries that cover an amount, and write and return the entry for the owner's change.
+    """Delete unspent token entries that cover an amount; write and return the owner's change, or None if exact.
 
     The caller of this function writes where the amount goes.
     """
@@ -139,7 +139,7 @@ def spend(state: Writer, owner: str, inputs: Sequence[str], amount: int, cause: 
 
 
 def entry(owner: str, amount: int, cause: str, part: str) -> Entry:
-    """Build an unspent token entry (UTXO), whose ID is derived from its originating record, its part and owner."""
+    """Build an unspent token entry (UTXO). Its ID hashes `cause` (a key), `part` (such as "change") and owner."""
     return Entry(id=H("fl/entry/v1", cause, part, owner), owner=owner, amount=amount, cause=cause)
 
 

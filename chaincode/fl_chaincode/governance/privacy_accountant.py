@@ -90,7 +90,7 @@ def _conversion_offsets(delta: str) -> tuple[int, ...]:
 
 
 def is_valid_budget(epsilon: str, delta: str) -> bool:
-    """Return whether a privacy budget is valid: 0 < epsilon <= 100 (six decimals at most), 0 < delta <= 0.001."""
+    """Return whether 0 < epsilon <= 100 (six decimals at most), 0 < delta <= 0.001, and they allow any spending."""
     value, decimals = Decimal(epsilon), len(epsilon.partition(".")[2].rstrip("0"))
     if not 0 < value <= _MAX_EPSILON or decimals > _MAX_DECIMALS or not 0 < Decimal(delta) <= _MAX_DELTA:
         return False

@@ -97,7 +97,7 @@ def neutral_points(account: Account) -> int:
 
 
 def ratio(account: Account) -> int:
-    """Return an organisation's cumulative score as a multiple, from 0 to 2, of a typical member's; 1 if unscored."""
+    """Return a cumulative score as a multiple of a typical member's: 0 to 2 (1 if unscored), in millionths."""
     if not account.typical:
         return AVERAGE
     added = neutral_points(account)
@@ -105,12 +105,12 @@ def ratio(account: Account) -> int:
 
 
 def unscaled_contribution(merit: Merit) -> int:
-    """Return an organisation's unscaled contribution: its score ratio for helping, capped by that for new work."""
+    """Return an organisation's score ratio for helping, capped at `NEW_WEIGHT` times its ratio for what was new."""
     return min(ratio(merit.helped), NEW_WEIGHT * ratio(merit.new))
 
 
 def _scale_to_mean_one(results: Mapping[str, int]) -> dict[str, int]:
-    """Scale the organisations' contributions so that they average 1; if all are 0, each becomes 1."""
+    """Scale the organisations' contributions to a mean of `AVERAGE`; if all are 0, each becomes `AVERAGE`."""
     total = sum(results.values())
     return {unit: value * len(results) * AVERAGE // total if total else AVERAGE for unit, value in results.items()}
 

@@ -53,7 +53,7 @@ def _decode_score_opening(fields: Fields) -> OpeningClaim:
 
 
 def open_scores(state: Writer, caller: Caller, task_id: str, number: int, claim: OpeningClaim) -> Opening:
-    """Reveal the contribution scores to which the calling validator committed in a round that is now committed.
+    """Reveal the scores whose hash the calling validator attested in a round, once that round is committed.
 
     An opening that comes after the settlement stays as evidence and pays nobody.
     """

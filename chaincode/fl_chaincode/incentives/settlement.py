@@ -45,7 +45,7 @@ class Evidence:
 
 
 def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlement:
-    """Pay a committed round's rewards once all scores are revealed, or a quorum has voted not to wait for them."""
+    """Pay a committed round's rewards once agreeing validators have revealed scores, or a quorum votes not to wait."""
     stored = state.get(Settlement, task_id, number)
     if stored is not None:
         return stored
@@ -244,7 +244,7 @@ def pay(
     settlements: Sequence[Settlement] = (),
     totals: CumulativeScores | None = None,
 ) -> None:
-    """Write rounds' settlements and pay their tokens; after the task's last, refund the rest to its creator.
+    """Write rounds' settlements and pay them; once the task has ended and is settled, refund the remaining escrow.
 
     Args:
         state: the ledger.

@@ -63,7 +63,7 @@ def _participants_key(round_: Round) -> tuple[int, frozenset[str], dict[str, int
 def rerun(
     state: Writer, round_: Round, missed: tuple[str, ...], refused: Mapping[str, str] = MappingProxyType({})
 ) -> Round:
-    """Record a round as aborted and open its repeat, with the failed trainers last in the selection order."""
+    """Record a round as aborted, then end the task or repeat the round with the failed trainers selected last."""
     invalid = {participant: code for participant, code in refused.items() if participant not in missed}
     aborted = replace(round_, status=ABORTED, missed=missed, refused=invalid)
     state.put(aborted)

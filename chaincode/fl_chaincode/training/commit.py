@@ -27,7 +27,7 @@ from fl_chaincode.training.quorum import Decision, current_attestations, decide,
 
 
 def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate: str | None = None) -> Round:
-    """Commit a sealed round's model if a quorum of validators attests it; retry or abort a stuck round.
+    """Commit a sealed round's model if a quorum attests it; retry, abort or mark as disputed a stuck round.
 
     Args:
         state: the ledger.

@@ -113,7 +113,7 @@ def _current_round(state: KeyReader, task_id: str) -> Round:
 
 
 def read(state: Reader, task_id: str) -> responses.Electorate:
-    """Return a task's current validators, and their votes for a different set of validators."""
+    """Return a task's current validators and quorum, and each validator's latest vote on who validates next."""
     round_ = lookup.round_record(state, task_id, lookup.head(state, task_id).round)
     return responses.Electorate(
         task_id, round_.term, round_.validators, round_.q, tuple(_read_election_votes(state, round_))

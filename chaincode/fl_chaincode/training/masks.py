@@ -80,7 +80,7 @@ def _check_key(public: str) -> None:
 
 
 def _check_declared(state: Writer, task: Task, participant: str, weight: int) -> None:
-    """Reject a joining trainer that has no valid data declaration, or claims more weight than it declared."""
+    """Reject a joining trainer without a valid data declaration, or weighing more than its examples times epochs."""
     number = declarations.covering_declarations(state, task.purpose or "", joining.FIRST_ROUND, [participant]).get(
         participant
     )

@@ -28,7 +28,7 @@ class Decision:
 def decide(
     round_: Round, attestations: Mapping[str, Attestation], silence_counts: bool, aggregate: str | None
 ) -> Decision:
-    """Decide from the validators' attestations whether to commit a sealed round, fix its updates, dispute or wait.
+    """Decide from a sealed round's attestations whether to commit, retry with fetchable updates, dispute or wait.
 
     Args:
         round_: the round, as `Round.effective` returns it.

@@ -68,7 +68,7 @@ def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
 
 
 def _status_keys(state: Reader, task: Task, head: Head, round_: Round) -> Iterator[str]:
-    """Yield the ledger keys that tasks:Status reads, except the current round's votes, for prefetching."""
+    """Yield the keys of the updates, attestations, cancellations and scores that tasks:Status prefetches."""
     yield from (Reveal.key_of(task.id, round_.number, participant) for participant in round_.selected)
     yield from (*lookup.update_keys(round_), *lookup.attestation_keys(round_), *cancellation.keys(task, round_))
     for number in head.unsettled:
@@ -78,7 +78,7 @@ def _status_keys(state: Reader, task: Task, head: Head, round_: Round) -> Iterat
 
 
 def todo(state: Reader, caller: Caller) -> list[Action]:
-    """Return the contract calls that are due from the caller's organisation in all tasks, and its open votes."""
+    """Return the contract calls that are due from the caller's organisation in all tasks, and votes it may cast."""
     if not _is_active(state, caller):
         return []
     actions: list[Action] = []

@@ -67,7 +67,10 @@ def _by_name(option: str, value: Any, name_of: Callable[[str], str]) -> dict[str
 
 
 def _shared_option_value(option: str, value: Any, trainers: Sequence[str]) -> Any:
-    """Return an option's value for use by all trainers: reject a shared `client`, and wrap a shared `fit` to warn."""
+    """Return an option's value for use by all trainers, and reject a `client` that several would share.
+
+    A shared `fit` is wrapped, so that it warns if all organisations seem to train on the same data.
+    """
     if value is None or len(trainers) < 2:
         return value
     if option == "client":

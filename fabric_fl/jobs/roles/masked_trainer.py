@@ -167,7 +167,7 @@ class MaskedRole:
         return MaskedTasks(self._context.ledger, same_populations=self._same_populations())
 
     def _same_populations(self) -> frozenset[str]:
-        """Return the names of other patient populations that the data manager has said overlap with this task's."""
+        """Return the IDs of other patient populations that, by the data manager's answers, may overlap this task's."""
         population, private = population_in(self._context.task), self._context.private
         return frozenset() if private is None else Patients.as_answered(population, private).same_populations
 
@@ -359,6 +359,9 @@ class MaskedRole:
 
         The difference between two sums would reveal changes in a member's data. The update that the ledger names takes
         precedence over the journal's, which may come from a backup.
+
+        Return None if there is none. If a published update with privacy noise is lost, this charges the privacy budget
+        again on the ledger.
         """
         context, lost = self._context, False
         for number in range(round_.number - 1, round_.j - 1, -1):  # none, unless there were rounds without a model

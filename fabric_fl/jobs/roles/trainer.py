@@ -180,7 +180,11 @@ class TrainerRole:
             self._rehearse_noise(model)
 
     def _rehearse_noise(self, initial: ModelBlob) -> None:
-        """As the task's creator, try its differential privacy noise on local records before any budget is spent."""
+        """As the task's creator, try its differential privacy noise on local records before any budget is spent.
+
+        Raises:
+            ModelError: With this noise, the model is no better than a constant prediction.
+        """
         context, task = self._context, self._context.task
         if task.privacy is None or context.msp_id != task.sponsor or NOISY_MODEL in waived(context.options.accept):
             return
@@ -329,6 +333,7 @@ class TrainerRole:
         """Return the noisy update of an aborted round for the same model, with this round's header; None if none.
 
         A second update with fresh noise would reveal more about single records than the privacy budget was charged for.
+        So if a revealed update is lost, this charges the budget again on the ledger.
         """
         context, lost = self._context, False
         for number in range(round_.number - 1, round_.j - 1, -1):

@@ -42,7 +42,7 @@ class PatientNumbers:
 
 
 def compare_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Verdict:
-    """Return whether two tables' hashed patient numbers match: half of the smaller table's are in the other."""
+    """Judge from hashed patient numbers if two tables hold the same people: half the smaller one's must match."""
     if now is None or before is None:
         return Verdict.UNKNOWN
     if np.isin(now.hashes, before.hashes).sum() >= _MIN_MATCH_FRACTION * min(len(now.hashes), len(before.hashes)):

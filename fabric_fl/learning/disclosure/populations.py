@@ -92,7 +92,7 @@ class Patients:
         """Raise an error if the data manager has yet to say whether these patients overlap with another population.
 
         Raises:
-            SamePatientsError: One is not.
+            SamePatientsError: Such a question is unanswered.
         """
         if self.questions:
             raise SamePatientsError(self.questions)

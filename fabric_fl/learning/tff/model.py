@@ -215,7 +215,7 @@ def require_loss(name: str) -> None:
     """Raise ModelError unless `name` is one of the losses that a Keras task supports.
 
     Raises:
-        ModelError: It has none.
+        ModelError: The loss is unknown.
     """
     if name not in LOSS_CLASSES:
         message = f"the loss {name!r} is unknown; known are {', '.join(LOSSES)}"

@@ -213,7 +213,7 @@ def end_workers() -> None:
 
 @contextmanager
 def _importing_tff_package(package: ModuleType) -> Iterator[None]:
-    """Import a package of TFF quietly. The top-level package starts an executor, which is ended at exit."""
+    """Silence the `with` block that imports a TFF package. After the top-level one, have its executor end at exit."""
     with importing():
         yield
     if package.__name__ == _FEDERATED:

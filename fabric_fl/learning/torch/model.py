@@ -244,7 +244,7 @@ def require_module(net: Any) -> None:
     """Raise ModelError unless `net` is a `torch.nn.Module` without uninitialised lazy layers.
 
     Raises:
-        ModelError: It is none, or has lazy layers.
+        ModelError: It is not a module, or has lazy layers.
     """
     if not isinstance(net, pytorch().nn.Module):
         raise ModelError(f"the model is a {type(net).__name__}, not a torch.nn.Module", code="FL-MODEL-SHAPE")
@@ -542,7 +542,7 @@ def _join_dotted_name(prefix: str, name: str) -> str:
 
 
 def _running_statistic_names(layer: Any) -> tuple[str, ...]:
-    """Return the names of a normalisation's running statistics; nothing of other layers."""
+    """Return the names of a layer's running mean and variance, as in BatchNorm; empty if it has none."""
     return _STATISTICS if all(getattr(layer, name, None) is not None for name in _STATISTICS) else ()
 
 

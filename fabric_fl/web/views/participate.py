@@ -92,7 +92,7 @@ class JobServices:
         return approval_needed(self.workspace.profile) if is_there else self.settings.approval
 
     def stop(self, task: str, *, unapproved: bool = False) -> None:
-        """Stop the organisation's job for a task permanently, and delete the stored table that it used.
+        """Stop the organisation's job for a task permanently, and delete its table unless another job uses it.
 
         Args:
             task: The task's ID.

@@ -1,4 +1,6 @@
-"""The metadata with which `static/recompute.js` recomputes an analysis in the browser from its committed totals.
+"""Export the metadata that a browser needs to recompute an analysis's results from the published totals.
+
+The script that does so is `static/recompute.js`.
 
 It describes the layout of the totals, such as the names and scales of columns, and includes the published table for
 comparison. The browser computes every result in it again.

@@ -1,4 +1,4 @@
-"""The risk calculator: a model in a form from which a web page predicts the outcome of one person.
+"""Convert a regression or tree model into the input fields and weights of a web page's risk calculator.
 
 Every model's prediction is a sum of weights times factors, followed by the inverse link function. A regression has a
 factor for each column, and a tree has one for each branch that leads to a leaf.

@@ -1,4 +1,4 @@
-"""`Study`, the base class of every analysis: its options, an organisation's totals, and the report from their sum."""
+"""Define `Study`, the base class that computes an analysis: each organisation's totals, and results from their sum."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Encode integer totals of any size as base-256 digits, which a round of federated averaging adds exactly.
+"""Encode large integer totals as base-256 digits, so that federated averaging can add them without rounding error.
 
 A round's updates are 32-bit fixed-point numbers, here with 13 fractional bits, and its model is float32. Both hold
 small integers exactly: those of an update differ from the model's by less than 2^17. So an organisation sends each

@@ -1,4 +1,6 @@
-"""The numeric results of regressions and survival analyses, from which sentences, pages and papers are made.
+"""Data classes for the numeric results of regressions and survival analyses: estimates, comparisons and curves.
+
+Sentences, pages and papers are made from them.
 
 A field is None or empty if the totals do not give it: for another kind of analysis, for an earlier version, or because
 too few people contribute. Risks are shares from 0 to 1. All intervals are 95% confidence intervals.

@@ -1,4 +1,6 @@
-"""The base class of analyses with several rounds, whose models hold a shared state and one round's totals.
+"""The base class of analyses that need several federated rounds, and carry their state from one round to the next.
+
+Each model holds a shared state and one round's totals.
 
 The shared state follows from the model before, and every organisation writes the same values. So the newest model is
 enough to continue the analysis and to report it. The state is a vector of float64, each sent as eight digits without a

@@ -1,4 +1,4 @@
-"""Read and validate the options of an analysis, from a task's `model`."""
+"""Read and validate an analysis's options, which are given in the `model` section of its task."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Find the class of an analysis by the name of its kind, among the built-in kinds and those of plug-ins.
+"""Look up the classes of a built-in or plug-in analysis by its name, such as "logistic", and instantiate them.
 
 Importing this module loads no kind: text such as ``module:name`` is imported when it is needed.
 """

@@ -1,4 +1,6 @@
-"""Functions to create and watch tasks. They keep no state, so any organisation can act as coordinator.
+"""Re-export the functions that create, replace and watch tasks, which any organisation can call.
+
+They keep no state, so any organisation can act as coordinator.
 
 Creating tasks needs numpy and other large modules. They are imported on first use, so that commands which only watch a
 task start quickly.

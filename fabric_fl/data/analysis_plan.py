@@ -1,4 +1,4 @@
-"""The analysis plan that organisations approve before they take part: the question, and the model to answer it."""
+"""Define and parse the analysis plan that organisations approve: a research question, and the model to answer it."""
 
 from __future__ import annotations
 

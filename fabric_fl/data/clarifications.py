@@ -1,4 +1,4 @@
-"""Questions that only the owner of a table can answer, and what each answer means.
+"""Define the questions that a table's owner is asked about ambiguous data, and the meaning of each possible answer.
 
 Commands, programs and web pages ask the same questions. The answers are kept in `ReadingOptions.answers`, by a key
 such as `hidden-rows` for the whole table or `platelets:999` for one column.

@@ -1,4 +1,6 @@
-"""Per-column histograms (the initial counts) that an organisation shares, with small counts suppressed or rounded.
+"""Compute the column histograms that an organisation shares before a task, with small counts suppressed or rounded.
+
+These are the initial counts, from which the columns' scaling constants follow.
 
 The counts are not differentially private: counting again after adding one record would reveal that record. An
 organisation that has sent counts therefore sends the same ones again.

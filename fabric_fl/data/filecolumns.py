@@ -1,4 +1,4 @@
-"""Lazy access to the columns of a packed table, which stay on disk."""
+"""Read a table's columns on demand from NumPy files on disk, so that the table need not fit in memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Turn column names into words for a sentence: "Died" becomes "death", and "hormone_therapy" "hormone therapy".
+"""Turn column names into words that fit in a sentence, such as "hormone_therapy" into "hormone therapy".
+
+The name of an event becomes a noun: "Died" becomes "death".
 
 An uncommon single word keeps its spelling: it may be a name, such as Parkinson, or a noun of another language. A phrase
 with only one capital, such as "Sore throat", is put in lower case, unless it is named after a person, as "Apgar score"

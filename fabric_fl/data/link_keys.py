@@ -1,4 +1,7 @@
-"""Read the identifiers (number, name, date) by which records are linked. They are never sent in the clear."""
+"""Read the personal identifiers (ID number, name, date) by which records are matched across organisations.
+
+They are never sent in the clear.
+"""
 
 from __future__ import annotations
 

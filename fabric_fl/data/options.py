@@ -1,4 +1,4 @@
-"""Reading options: what a table's owner adds to the file and the schema, such as units and header mappings."""
+"""Define the options with which a table's owner says how to parse it, such as units and header mappings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Packed folders: an organisation's data as NumPy files, which are read a batch at a time.
+"""Open a folder in which `data pack` stored an organisation's data as NumPy files, to read it a batch at a time.
 
 `x.npy` and `y.npy` have one element per example, and so has `weights.npy` if examples are weighted. For a packed table,
 `x.npy` has a field for each column but the target, with values as `Block` describes them, `y.npy` has the target's

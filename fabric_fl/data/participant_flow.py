@@ -1,4 +1,6 @@
-"""The participant flow: how many people were available, excluded and analysed, as numbers and as sentences.
+"""Count how many people were available, excluded (by reason) and analysed, for a study's participant flow diagram.
+
+The flow is given as numbers and as sentences.
 
 Each person of an organisation's table is analysed, or excluded for the first reason that applies: the plan calls the
 outcome impossible in them, the organisation is too small, a value is missing, or two analyses would otherwise reveal

@@ -1,4 +1,7 @@
-"""The population that a question is about. Only analyses of the same patients can reveal something together."""
+"""Define and parse the population that an analysis plan names: the patients or customers who are studied.
+
+Only analyses of the same people can reveal something when their results are combined.
+"""
 
 from __future__ import annotations
 

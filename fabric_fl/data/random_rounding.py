@@ -1,4 +1,4 @@
-"""Unbiased random rounding of counts to base 3, so that no published count reveals one or two people.
+"""Round counts to multiples of three, at random and without bias, so that none reveals one or two people.
 
 7 is published as 6 or as 9, and is 7 on average. The organisation's private key decides, the same way each time, so
 asking again reveals nothing more.

@@ -1,4 +1,7 @@
-"""A task's data specification: the schema, the initial counts, and the scaling constants that follow from them."""
+"""Define a task's data specification: its schema, the combined column histograms, and the scaling of each number.
+
+The histograms are the initial counts, and the scaling constants follow from them.
+"""
 
 from __future__ import annotations
 

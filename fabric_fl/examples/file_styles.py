@@ -1,4 +1,4 @@
-"""File styles of the examples: each organisation writes its table with a different format and vocabulary."""
+"""Write each example organisation's table in a different file format and vocabulary, as real exports would differ."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Data of the linked-analysis example: public loans split by columns among three organisations, and their joint fit."""
+"""Write the files of the vertical federated example: public loan data, split by columns among three organisations.
+
+A logistic regression on the joined tables serves as the reference.
+"""
 
 from __future__ import annotations
 

@@ -183,7 +183,7 @@ class PolicyResult:
 
 
 def logs_of(seed: int) -> list[History]:
-    """Simulate each plant's log under its own fixed schedule."""
+    """Simulate the daily history of each industrial plant's machines, which it services at a fixed interval."""
     return [
         run(plant.wear, by_calendar(plant.every), MACHINES, DAYS, (seed, number)) for number, plant in enumerate(PLANTS)
     ]

@@ -1,4 +1,6 @@
-"""A clinic's own training script takes part in a task: `python take_part.py ORGANISATION SCANS.npz`.
+"""An example PyTorch script with which a clinic joins a federated training task.
+
+Run it as `python take_part.py ORGANISATION SCANS.npz`.
 
 Put in your own data, network and loop. `main` shows what a training script needs to take part.
 """

@@ -1,4 +1,4 @@
-"""Describe the contract's pending actions in words, each with the command and web buttons that perform it."""
+"""Describe each transaction that an organisation could submit next, with the command and web buttons that do it."""
 
 from __future__ import annotations
 

@@ -1,3 +1,3 @@
-"""The caveat shown with every verified result: agreement of validators does not prove that inputs were correct."""
+"""The warning shown with verified results: verification does not prove that organisations sent correct numbers."""
 
 NOT_PROVEN = "This does not prove that each organisation sent correct numbers."

@@ -1,4 +1,7 @@
-"""Each organisation's contribution to a task and its payment: the one source for commands, pages and the SDK."""
+"""Compute each organisation's relative contribution to a task and its payment, from the scored rounds on the ledger.
+
+This is the one source of these numbers for commands, pages and the SDK.
+"""
 
 from __future__ import annotations
 

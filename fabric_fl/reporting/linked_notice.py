@@ -1,4 +1,4 @@
-"""Privacy notices for a linked analysis (vertical federated learning): who can read which columns."""
+"""Write the privacy notices that say who can read which columns in a vertical federated (linked) analysis."""
 
 from __future__ import annotations
 

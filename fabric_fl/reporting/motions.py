@@ -1,4 +1,4 @@
-"""Texts for the consortium's motions: the question put to members, and the votes that are still needed."""
+"""Describe the proposals (motions) on which the consortium's members vote, and how many votes each still needs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is to be done next in a consortium: by whom, why, and with which command.
+"""Build the consortium's to-do list, most urgent first: who should do what, why, and with which command.
 
 One function decides it for the command line and the pages. With a connection to the ledger::
 

@@ -1,4 +1,4 @@
-"""The calculation of an organisation's payment in sentences, for a reader who has only a pocket calculator."""
+"""Explain step by step how an organisation's payment for a task was calculated, so that a reader can check it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Each organisation's payment for training and for checking: the one source for commands, pages and the SDK."""
+"""Split the tokens that each organisation received in a task into payment for training and for validating.
+
+This is the one source of these numbers for commands, pages and the SDK.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Report the progress of a task's rounds, to users and to TFF's release managers, such as TensorBoard's."""
+"""Read and watch the progress of a task's rounds, and pass their metrics to TensorFlow Federated release managers.
+
+One such release manager writes to TensorBoard.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A report for data protection officers: what all tasks for one purpose have disclosed, and to whom."""
+"""Build a data protection report for one processing purpose: what its tasks have disclosed, and to whom."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whether a question's result is still valid: its creator can withdraw it, or replace it by a correction."""
+"""Find out whether a task's creator has withdrawn its result or replaced it by a correction, and warn its users."""
 
 from __future__ import annotations
 

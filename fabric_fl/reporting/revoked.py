@@ -1,4 +1,4 @@
-"""Find the revoked data on which a model was trained, for the warning that its users see.
+"""Find out whether a model was trained on data whose owner has since revoked their use, to warn the model's users.
 
 The contract marks a model with the declarations of its own task that were revoked since. A task can begin with another
 task's model. Then what went into that one is in its own models, too.

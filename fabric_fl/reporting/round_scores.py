@@ -1,4 +1,7 @@
-"""Each organisation's score and grade in a settled round, for display."""
+"""Look up how each organisation's update was scored in one round, for display.
+
+Each has a score and, under rules whose scores add up, a grade.
+"""
 
 from __future__ import annotations
 

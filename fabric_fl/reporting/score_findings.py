@@ -1,4 +1,6 @@
-"""Detect zero, copied and harmful updates from the contribution scores of the rule `merit`, and describe them.
+"""Detect from a task's contribution scores which organisations sent zero, copied or harmful updates, and say so.
+
+The scores are those of the rule `merit`.
 
 A contribution adds up a whole task, so it can stay near 1 while a member sends nothing useful, and it is near 1 for all
 members if the scorers disagree. Both are found here, from the opened scores on the ledger.

@@ -1,4 +1,4 @@
-"""IDs of follow-up tasks, such as `cancer-2`, and the command that continues a task without some trainers."""
+"""Number a task's successors (`cancer-2`, `cancer-3`), and build the command to continue it without absent trainers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Explain that a task stopped early only because no validator measured the metric of its stop rule."""
+"""Write the notice for a task that stopped early only because no validator measured its early-stopping metric."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A task's specification in words, for pages and commands."""
+"""Describe a task's settings in sentences, for web pages and the command line."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Notices about a task's validators: how many could commit a wrong model, and the traffic that they cause."""
+"""Write notices on how many colluding validators could get a wrong model accepted, and on their network traffic."""
 
 from __future__ import annotations
 

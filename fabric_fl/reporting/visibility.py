@@ -1,4 +1,7 @@
-"""Sentences on who can read what in a task, shared by every place where users decide about their data."""
+"""Write the sentences that tell users who can read what in a task, before they decide to share their data.
+
+Every place where users decide about their data shares these sentences.
+"""
 
 from __future__ import annotations
 

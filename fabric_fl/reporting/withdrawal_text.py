@@ -1,4 +1,7 @@
-"""Explain what happens to an organisation's data when it declines, withdraws, leaves or revokes a declaration."""
+"""Explain what happens to data and trained models when an organisation withdraws, or revokes the use of its data.
+
+This covers declining, withdrawing, leaving, and revoking a data declaration.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Training on tables: column counts before a task, comparison with local models, and offline reinforcement learning."""
+"""Training on tables: column histograms for scaling, comparison with local models, offline reinforcement learning."""

@@ -1,4 +1,4 @@
-"""Compare a committed model with one that the organisation trains on its own data only."""
+"""Train a model on an organisation's own data only, compare it with a task's federated model, and save the result."""
 
 from __future__ import annotations
 

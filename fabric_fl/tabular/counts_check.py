@@ -1,4 +1,7 @@
-"""Verify, before training, that a task's scaling constants come from its committed initial counts."""
+"""Verify, before training, that the column histograms that scale a task's inputs are those the organisations sent.
+
+These histograms are the initial counts, which an earlier task has committed.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Create the task of the initial counts, and add its totals to the draft of the task that needs them."""
+"""Create the preliminary task that sums all organisations' column histograms, and add them to the main task's draft.
+
+The histograms are the initial counts, from which the main task's scaling follows.
+"""
 
 from __future__ import annotations
 

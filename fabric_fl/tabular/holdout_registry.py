@@ -1,7 +1,7 @@
-"""Remember the schema by which a table was first split, so that held-out records are never trained on later.
+"""Record how a table was first split into training and held-out records, so that later tasks keep the same split.
 
 Records are held out by a hash of their values under a schema. A task with other columns would hold out other records.
-So each table is always split by the first schema that can read it.
+So each table is always split by the first schema that can read it, and held-out records are never trained on later.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""An organisation's table as training and held-out examples. It is read once a task provides the schema."""
+"""Read an organisation's table by a task's schema, and split it into training and held-out examples."""
 
 from __future__ import annotations
 

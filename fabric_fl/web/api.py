@@ -1,4 +1,7 @@
-"""The JSON API: what the pages show, for programs. Version 1 is described by /api/v1/openapi.json."""
+"""The read-only JSON API, which gives programs the data that the web pages show.
+
+/api/v1/openapi.json describes version 1.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Protocols through which the web interface acts for its organisation. The `serve` command implements them."""
+"""The interfaces (`typing.Protocol`) through which the web server acts for its organisation, as in managing members.
+
+The `serve` command implements them.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Server-sent events (SSE): change notifications for open pages, and the contract's calls for programs."""
+"""Server-sent events (SSE): tell open pages to reload, and stream committed contract transactions to API clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The context from which pages about questions are built: ledger snapshot, results and the organisation's own work."""
+"""Bundle what pages about tasks need: a ledger snapshot, cached results, and the organisation's jobs and approvals."""
 
 from __future__ import annotations
 

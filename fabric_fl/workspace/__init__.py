@@ -1,1 +1,1 @@
-"""The workspace: an organisation's local store of users, data tables, draft questions, approvals and jobs."""
+"""The workspace: an organisation's local store of users, data tables, draft analyses, approvals and jobs."""

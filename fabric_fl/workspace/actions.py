@@ -1,4 +1,7 @@
-"""Actions in an organisation's name, such as voting, cancelling and declaring data, shared by commands and pages."""
+"""Submit an organisation's decisions to the ledger, such as voting, cancelling a task or declaring a data set.
+
+The commands and the web pages share these functions.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The text that an approver reads before an organisation takes part, and the digests that the approval covers.
+"""Write the statement that an approver reads before data are shared for a task, and hash what the approval covers.
 
 The same sentences appear in the browser, on paper and at the command line. They are stored word for word.
 """

@@ -1,4 +1,6 @@
-"""The store of approval requests and approvers' decisions. A decision is never overwritten.
+"""Store an organisation's requests to share data for a task, and its approvers' decisions on them.
+
+A decision is never overwritten.
 
 Each question has a folder in `desk/approvals`: `asked.json` is the latest request, and each decision is a separate
 file, which holds the page word for word. A page's digest goes on the ledger when the organisation joins. It is an HMAC

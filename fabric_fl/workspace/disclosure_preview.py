@@ -1,4 +1,4 @@
-"""The disclosure preview: what an organisation would send for a task, computed locally from its table."""
+"""Compute locally, from an organisation's table, a preview of what it would send to the others for a task."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Store draft questions: an analyst's answers about a table, and the task files that follow from them.
+"""Store the analyses that analysts are still drafting: their form entries, and the task files made from them.
 
 `drafts/ID/task.yaml` and the `schema.yaml` beside it are what `fabric-fl task create` takes, too.
 """

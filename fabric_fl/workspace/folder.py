@@ -1,4 +1,7 @@
-"""The layout of an organisation's workspace: the folder `desk`, which only the operating-system user can read."""
+"""Define the paths in an organisation's local folder for tables, drafts, jobs and approvals (its workspace).
+
+The folder is named `desk`, and only the operating-system user can read it.
+"""
 
 from __future__ import annotations
 

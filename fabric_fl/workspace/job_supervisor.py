@@ -1,4 +1,4 @@
-"""Supervise the `participant run` jobs that were started from the web interface.
+"""Start the background `participant run` processes that users request in the web interface, and restart failed ones.
 
 Each desired job is a file in `desk/parts`, and a running job holds its task's lock (`jobs/lock.py`). The supervisor
 starts every desired job whose lock is free, as a process that outlives the web server. It never disturbs a process that

@@ -1,4 +1,4 @@
-"""Store the result of validating a model on the organisation's own patients, until an approver signs it."""
+"""Store the result of validating a model on the organisation's own patients, until an approver publishes it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The features of boosted trees, and the histogram bins into which their values fall."""
+"""Define the input features of boosted trees, and assign their values to histogram bins."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Descriptive statistics: means, quantiles, correlations and Table 1."""
+"""Descriptive statistics: means, quantiles, correlations, and tables of characteristics by group (Table 1)."""

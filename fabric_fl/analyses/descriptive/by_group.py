@@ -1,4 +1,6 @@
-"""The rounds that compute a Table 1: means, quartiles and proportions by group, and the totals for their tests.
+"""Compute, over several federated rounds, the totals for a table of patient characteristics by group (Table 1).
+
+The table has means, quartiles and proportions, and tests of whether the groups differ.
 
 The first round counts the people in each group who have each value, and those in each histogram cell of a number. The
 second adds the sums that cover enough people, and counts each group in refined cells, which gives quartiles. In the

@@ -1,4 +1,4 @@
-"""Quantile cells: histogram bins with about equal counts, from which quartiles and ranks of skewed values are read.
+"""Choose histogram bins (cells) with about equal counts, to estimate quartiles and ranks of skewed values.
 
 Each count determines the cells of the next one. Values are in units of the column's last decimal, and a cell holds the
 values above one end, up to and including the next. Only integers are used, so that all organisations get the same ends.

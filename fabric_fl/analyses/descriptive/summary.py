@@ -1,4 +1,6 @@
-"""Summary statistics: the rounds that compute means, proportions and correlations, without excluding rare records.
+"""Compute means, proportions and correlations over all organisations' records, in two federated rounds.
+
+No record is excluded because a value is rare.
 
 The first round counts the people in each column's groups, and the second adds the sums of the columns whose groups are
 large enough. If only a few records lack a value, it is replaced by their organisation's mean, so that no two sums

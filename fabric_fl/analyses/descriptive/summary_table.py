@@ -1,4 +1,4 @@
-"""The table of summary statistics: a row for each number, yes-no column and level."""
+"""Build the table of summary statistics, with a row for each numeric column, yes-no column and category level."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Table 1: characteristics by group with the usual tests, which are omitted if the groups were randomised.
+"""Build the table of patient characteristics by group (Table 1), with p-values unless the groups were randomised.
 
 References:
     Welch 1951, On the Comparison of Several Mean Values; for two groups this is Welch's t-test.

@@ -1,1 +1,1 @@
-"""The parts of an organisation's job that only analyses need: trainers, roles and checks."""
+"""The code with which an organisation takes part in a statistical analysis: it selects records and sends totals."""

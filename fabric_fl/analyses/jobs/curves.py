@@ -1,4 +1,4 @@
-"""Take part in the companion task that computes survival curves for a planned analysis."""
+"""Run an organisation's part in the follow-up task that computes survival curves after the main analysis."""
 
 from __future__ import annotations
 

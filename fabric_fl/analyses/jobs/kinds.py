@@ -1,4 +1,7 @@
-"""Build the `Kind` entries that register each analysis as a kind of model that tasks can name."""
+"""Build each analysis's entry in the registry of model types: its trainer, default task settings and exports.
+
+An entry is a `Kind`, which a task selects by name.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The job role of a party in a linked analysis: post digests, exchange the messages, and publish the result.
+"""Run one party of a vertical federated regression: exchange the protocol's messages, and publish the result.
+
+The party also posts its digests on the ledger.
 
 `fabric_fl.analyses.linked` defines the messages. They follow from the masking key and the table, so a process that was
 killed starts again, sends the same messages, and catches up with the other parties.

@@ -1,4 +1,7 @@
-"""The trainer adapter for linked analyses, whether an organisation contributes columns or only computes."""
+"""Supply an organisation's columns to a vertical federated regression, and build its initial model and report.
+
+The trainer adapter also serves an organisation that contributes no columns and only computes.
+"""
 
 from __future__ import annotations
 

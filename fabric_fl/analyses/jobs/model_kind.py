@@ -1,4 +1,4 @@
-"""Analyses as model kinds: the functions that describe a new task, and report on or predict from its models."""
+"""The functions through which tasks use an analysis: build its initial model, report results, predict and export."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The trainer adapter for analyses: it sends totals over an organisation's table, as digits that add exactly."""
+"""The trainer for statistical analyses, which sends totals over an organisation's table in place of model weights.
+
+The totals are encoded as digits that add exactly.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""One `Analysis` class per kind of analysis, which describes its plan and result in words, and shared phrases."""
+"""The classes that describe each type of analysis in words (plan, result and methods), and their shared phrases."""

@@ -1,4 +1,4 @@
-"""The base class of analyses that compare groups (regressions and survival): headline, cautions and design checks."""
+"""The base class for regressions and survival analyses that words their results and checks their study design."""
 
 from __future__ import annotations
 

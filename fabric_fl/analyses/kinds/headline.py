@@ -1,4 +1,7 @@
-"""The rules that choose a result's headline sentence. The first that applies decides; docs/results.md lists them."""
+"""Choose the sentence that summarises an analysis's result, by the first rule that applies to its estimates.
+
+docs/results.md lists the rules.
+"""
 
 from __future__ import annotations
 

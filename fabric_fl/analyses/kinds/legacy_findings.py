@@ -1,4 +1,4 @@
-"""Derive `Findings` (structured numeric results) from the results table of a first-generation or linked regression."""
+"""Extract numeric results (`Findings`) from the results table of an old-format or vertical federated regression."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Sentences about survival curves that pool the records of all organisations, as those of earlier versions do."""
+"""Write the sentences and the warning about survival curves that pool all organisations' records.
+
+Earlier versions computed their curves in this way.
+"""
 
 from __future__ import annotations
 

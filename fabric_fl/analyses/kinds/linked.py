@@ -1,4 +1,7 @@
-"""The wording of linked regressions, whose columns about the same people are held by different organisations."""
+"""Describe in words the result, methods and limitations of a vertical federated (linked) regression.
+
+In such a regression, different organisations hold different columns about the same people.
+"""
 
 from __future__ import annotations
 

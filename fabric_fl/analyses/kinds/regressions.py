@@ -1,4 +1,4 @@
-"""The wording of linear, logistic, Poisson and Cox regressions: plan, result, methods and limitations."""
+"""Describe linear, logistic, Poisson and Cox regressions in words: plan, result, methods and limitations."""
 
 from __future__ import annotations
 

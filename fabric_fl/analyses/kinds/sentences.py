@@ -1,4 +1,7 @@
-"""Parts of sentences: groups, p-values, ratios, and risks and means that are rounded so that they fit together."""
+"""Format group names, p-values, ratios, risks and means for the sentences that report an analysis's result.
+
+Risks and means are rounded so that the numbers in a sentence are consistent with each other.
+"""
 
 from __future__ import annotations
 

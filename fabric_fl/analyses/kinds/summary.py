@@ -1,4 +1,4 @@
-"""The wording of descriptive analyses: summary statistics, and Table 1 by group."""
+"""Describe summary statistics and tables by group (Table 1) in words: plan, result, methods and limitations."""
 
 from __future__ import annotations
 

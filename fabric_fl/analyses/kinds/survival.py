@@ -1,4 +1,4 @@
-"""The wording of survival analyses: Kaplan-Meier curves, and the log-rank test of whether groups differ."""
+"""Describe a survival analysis (Kaplan-Meier curves and log-rank test) in words: its plan, result and methods."""
 
 from __future__ import annotations
 

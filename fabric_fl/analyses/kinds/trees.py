@@ -1,4 +1,4 @@
-"""The wording of gradient-boosted trees: plan, result, methods and limitations."""
+"""Describe gradient-boosted trees in words: plan, result, methods and limitations."""
 
 from __future__ import annotations
 

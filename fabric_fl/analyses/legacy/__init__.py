@@ -1,1 +1,4 @@
-"""The first generation of analyses, whose options have no version `v`. Their tasks must stay readable."""
+"""The original implementations of the analyses, which are kept so that old tasks can still be read.
+
+These first-generation analyses have no version `v` in their options.
+"""

@@ -1,4 +1,6 @@
-"""First-generation linear, logistic, Poisson and Cox regression by IRLS, for tasks without a version.
+"""The original federated linear, logistic, Poisson and Cox regression, kept for old tasks that name no version.
+
+It is fitted by iteratively reweighted least squares (IRLS).
 
 A round adds all organisations' sums at the coefficients that follow from the model before. The model holds only these
 sums. Any member computes the next coefficients, their standard errors and every test from it, with the same result as

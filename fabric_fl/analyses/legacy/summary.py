@@ -1,4 +1,7 @@
-"""First-generation summary statistics: means, standard deviations and pairwise-complete correlations."""
+"""The original summary statistics, kept for old tasks: means, standard deviations and pairwise correlations.
+
+Each correlation uses the records that have both values.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""First-generation Kaplan-Meier curves, pooled and in steps of equal length, for tasks without a version."""
+"""The original Kaplan-Meier analysis, kept for old tasks: pooled counts in time steps of equal length."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The design matrix of a linked regression: which organisation holds each predictor, and each holder's input."""
+"""Build the design matrix of a vertical federated regression, and record which organisation holds each predictor."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One party's side of the multi-party protocol for a linked regression, as a generator of steps without any I/O.
+"""One party's steps in the secure multi-party computation of a regression, written as a generator without I/O.
 
 The caller posts each exchange's messages, waits for the other parties, and sends the replies into the generator. So the
 same code runs in a task and in memory, and replaying the replies after a restart restores its state.

@@ -1,4 +1,4 @@
-"""Fit a linked logistic regression by BFGS from revealed sums, and check a linked analysis's disclosure limits.
+"""Fit a vertical federated logistic regression by BFGS, and check that its revealed sums single nobody out.
 
 The sums are integers, and all further arithmetic is elementwise float64 in a fixed order. So all parties get
 bit-identical results.

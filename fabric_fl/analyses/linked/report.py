@@ -1,4 +1,7 @@
-"""The results table of a linked regression, computed from its committed sums, with each column's holder."""
+"""Compute the coefficients and results table of a vertical federated regression from its published sums.
+
+The table also names the organisation that holds each column.
+"""
 
 from __future__ import annotations
 

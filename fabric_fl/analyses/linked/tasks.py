@@ -1,4 +1,4 @@
-"""Linked tasks on the ledger: the regression that a task describes, and the layout of each party's update."""
+"""Read a vertical federated regression's design from its task on the ledger, and list the arrays each party sends."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Turn an analyst's question into a task file."""
+"""Turn an analyst's research question about a table into a task file for a federated analysis."""

@@ -1,4 +1,4 @@
-"""Build a schema, a plan and a task file from an analyst's question about a table.
+"""Build a schema, an analysis plan and a task file from an analyst's table and research question.
 
 The program guesses what it can and asks for the rest. The web interface and `fabric-fl task draft --ask` both use it.
 """

@@ -1,4 +1,4 @@
-"""The columns that a question can use: a schema drafted from the analyst's table, corrected by their answers."""
+"""Draft a schema from an analyst's table, apply their corrections, and guess the outcome, time and age columns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Create the follow-up task that computes a plan's survival curves. The first organisation to get there creates it."""
+"""Create the follow-up task that computes survival curves after the main analysis, unless it already exists."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The question form: an analyst's answers about a question and its table, and the question as a sentence."""
+"""Hold an analyst's entries in the form that sets up an analysis, and phrase their research question as a sentence."""
 
 from __future__ import annotations
 

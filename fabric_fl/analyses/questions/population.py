@@ -1,4 +1,4 @@
-"""Ask the analyst who a question's patients are, and whether an earlier question was about them."""
+"""Ask the analyst which patient population a new analysis studies, and whether an earlier one studied it too."""
 
 from __future__ import annotations
 

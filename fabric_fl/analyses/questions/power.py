@@ -1,4 +1,7 @@
-"""Power and sample size advice for a question, estimated from the analyst's table without looking at its result."""
+"""Advise an analyst on statistical power: the smallest detectable effect, and whether there are too many predictors.
+
+The advice is estimated from the analyst's table, without looking at the result.
+"""
 
 from __future__ import annotations
 

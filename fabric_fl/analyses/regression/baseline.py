@@ -1,4 +1,7 @@
-"""Baseline characteristics of a regression's records: means, deviations and percentages from the fit's totals."""
+"""Summarise the records in a regression (baseline characteristics): means, standard deviations and percentages.
+
+They are computed from the totals of the fit.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The candidate predictors of a regression, and the minimum cell size rules that decide which of them are kept.
+"""List a regression's candidate predictors, and drop or merge those that describe too few people to be published.
 
 Every level of a category is a candidate, whatever the `reference`. The largest level gets no column in the totals, and
 a level that is too small is merged with it. So two analyses that differ only in `reference` reveal the same totals. A

@@ -1,4 +1,7 @@
-"""The totals that a regression adds alongside its fit, from version 4 on: for risks, curves, predictions and tests."""
+"""Define the further totals that a regression collects for adjusted risks, survival curves, predictions and tests.
+
+Regressions collect them alongside the fit, from version 4 on.
+"""
 
 from __future__ import annotations
 

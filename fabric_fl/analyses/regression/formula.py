@@ -1,4 +1,4 @@
-"""The name of a regression's effect measure, and its prediction as a spreadsheet formula."""
+"""Write a regression's prediction as a spreadsheet formula, and name its effect measure, such as "odds ratio"."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Define the groups that an analysis compares, and compute their means, differences and ratios from totals."""
+"""Choose the values at which a predictor is compared, and compute adjusted mean outcomes, differences and ratios.
+
+An adjusted (standardised) mean is the model's mean prediction with everyone set to one level or value of the column. It
+is not the observed mean of a group. A numeric column is compared at percentiles.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""An organisation's local IRLS sums for a regression, with its own intercept profiled out.
+"""Compute one organisation's score and information matrix for a regression step, with its own intercept fitted.
+
+The intercept is profiled out of these sums.
 
 Patients of different hospitals die at different rates for many reasons. So in each round, each organisation finds the
 intercept that fits its records best at the current coefficients, and does not publish it. That makes Σ (y - μ) = 0.

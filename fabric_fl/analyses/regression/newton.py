@@ -1,4 +1,4 @@
-"""Newton's method with step halving (IRLS): how a regression advances from one committed model to the next.
+"""Update a regression's coefficients between federated rounds, by Newton's method with step halving.
 
 The next state depends only on the committed model, so all organisations compute it identically, bit for bit. Each
 operation is elementwise float64 in a fixed order. Sums use `math.fsum`, and logarithms use `decimal`.

@@ -1,4 +1,4 @@
-"""A regression's predictions for a person from any organisation: common intercept, AUC and calibration.
+"""Find one intercept for all organisations so that a regression can predict, and measure its AUC and calibration.
 
 Each organisation has its own intercept in the fit. The calculator needs one for all: the intercept with which as many
 outcomes are predicted as occurred. The range of predictions and the calibration are those of the calculator. The AUC

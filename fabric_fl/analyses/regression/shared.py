@@ -1,4 +1,6 @@
-"""The part of a federated regression that needs no records: options, shared state and decoding of combined totals.
+"""The base class of federated regressions: it reads the options, and decodes the fit's state and combined totals.
+
+It needs no records.
 
 All organisations derive the same state from the committed model (`newton.py`). The rounds reveal counts first, then the
 sums for Newton's method, and finally diagnostics.

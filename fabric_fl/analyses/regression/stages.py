@@ -1,4 +1,4 @@
-"""Schedule an analysis's totals over several rounds, if later totals depend on the sums of earlier ones.
+"""Schedule which totals an analysis collects in which round, as later totals depend on the sums of earlier ones.
 
 Every later model repeats the totals of earlier stages in its shared state (`multiround.py`). So the newest model holds
 all of them.

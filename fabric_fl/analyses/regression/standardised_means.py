@@ -1,4 +1,7 @@
-"""Standardised means of a linear regression: the mean if everyone had been in each group. No extra total is needed."""
+"""Compute a linear regression's adjusted means: the mean prediction if everyone had been in each group.
+
+These standardised means need no further totals.
+"""
 
 from __future__ import annotations
 

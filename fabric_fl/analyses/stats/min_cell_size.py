@@ -1,4 +1,6 @@
-"""The minimum cell size rule (statistical disclosure control), and the rounded group counts that it needs.
+"""Count the people in each group, round the counts, and decide whether a group is large enough to be published.
+
+This is the minimum cell size rule of statistical disclosure control.
 
 The rule: each group that a predictor defines has 20 patients in all (twice the schema's `least`), and 5 at each of
 three organisations or 10 at each of two. An organisation in which a predictor is constant reports zero for it, because

@@ -1,4 +1,4 @@
-"""Paired t-test of the squared errors of a local and the common model on held-out records.
+"""Compare the squared errors of a locally trained and the federated model on held-out records, by a paired t-test.
 
 For each held-out record, d = (y - own)² - (y - common)², where y is the outcome, with yes and no as 1 and 0. A few sums
 give the mean of d with its confidence interval, also for several organisations together.

@@ -1,4 +1,4 @@
-"""Life-table (actuarial) survival curves, with steps of ten events or more so that no patient's event day is revealed.
+"""Life-table (actuarial) survival curves, with at least ten events per time step to hide individual event times.
 
 The first round reveals the number of events in each of 64 time intervals, rounded to base 3. From these, all
 organisations derive the same steps. The second round reveals the events and censored records in each step. A record

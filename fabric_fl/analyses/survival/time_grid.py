@@ -1,4 +1,4 @@
-"""The time grid of survival curves: how far the curves reach, their steps, and the time horizon.
+"""Choose the times at which survival curves are published: their steps, their end, and when risks are compared.
 
 These follow from two rounds of rounded counts on a grid of round times. First, each organisation reports how long it
 has observed every group. Then those that can contribute to the whole curve count events and people at risk.

@@ -1,4 +1,7 @@
-"""The headline of a task's result, for pages, reports and papers: one sentence that claims no more than the data."""
+"""Return the sentence that summarises the result of an analysis or a trained model, for pages, reports and papers.
+
+It claims no more than the data show.
+"""
 
 from __future__ import annotations
 

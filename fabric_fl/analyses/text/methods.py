@@ -1,4 +1,4 @@
-"""How an analysis was computed, in a paragraph that authors can quote."""
+"""Write the methods paragraph that says how an analysis was computed, for authors to quote."""
 
 from __future__ import annotations
 

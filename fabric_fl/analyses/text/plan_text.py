@@ -1,4 +1,4 @@
-"""A task's plan in sentences, for the analyst before it is sent and for the organisations that approve it."""
+"""Describe a task's analysis plan in sentences, for the analyst who sends it and the organisations that approve it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What other tasks on the ledger mean for a result: earlier questions about the same outcome, and earlier runs."""
+"""Find earlier analyses of the same outcome on the ledger, so that a result can allow for repeated testing."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Read and write file formats: delimited text, workbooks, arrays and packed folders."""
+"""Read and write the file formats of tables: delimited text, spreadsheet workbooks and folders of NumPy files."""

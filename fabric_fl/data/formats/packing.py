@@ -1,4 +1,4 @@
-"""Write a table into a packed folder, a chunk at a time, so that it may be larger than memory."""
+"""Convert a table into a folder of NumPy files (`data pack`), in chunks, so that it may be larger than memory."""
 
 from __future__ import annotations
 

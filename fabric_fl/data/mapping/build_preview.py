@@ -1,4 +1,4 @@
-"""Build a table's preview for its owner: match its columns to a schema, read it, and list the open questions."""
+"""Show a table's owner how it would be read: match its columns to a schema, parse it, and list the ambiguities."""
 
 from __future__ import annotations
 

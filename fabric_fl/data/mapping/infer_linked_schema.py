@@ -1,4 +1,7 @@
-"""Draft one organisation's columns and identifiers for a linked analysis from its table, for a person to review."""
+"""Draft, from an organisation's table, its columns and personal identifiers for a vertical federated analysis.
+
+A person must review the draft.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The preview of how a table maps to a schema. It quotes cells, so only the table's owner may see it.
+"""Data classes for the preview that shows a table's owner how its columns map to a schema, and what is ambiguous.
+
+The preview quotes cells, so only the table's owner may see it.
 
 `build_preview` makes a `TablePreview` for the analyst or data manager. `apply_replies` applies their replies.
 """

@@ -1,4 +1,7 @@
-"""Turn a user's answers on the table preview form into `ReadingOptions`, and describe those options in sentences."""
+"""Apply a user's form answers about how to parse a table, such as units and column mappings, and restate them.
+
+The answers are stored as `ReadingOptions`, and restated as sentences.
+"""
 
 from __future__ import annotations
 

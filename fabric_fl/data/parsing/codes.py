@@ -1,4 +1,4 @@
-"""Hints for deciding which of an outcome's two codes means yes: each code's count and median follow-up."""
+"""Count the records and median follow-up for each code of an outcome, to help a user say which code means yes."""
 
 from __future__ import annotations
 

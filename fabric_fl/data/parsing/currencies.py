@@ -1,4 +1,4 @@
-"""Currencies as people write them: as a code such as EUR or as a sign such as €, before or after an amount."""
+"""Recognise currency codes and signs, such as EUR and €, and split them from the amount in a cell."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Headers that explain their own codes, such as "Sex (1 = male, 2 = female)"."""
+"""Parse a header that explains its codes, such as "Sex (1 = male, 2 = female)", into a name and the codes' meanings."""
 
 from __future__ import annotations
 

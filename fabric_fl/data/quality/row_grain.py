@@ -1,4 +1,7 @@
-"""Detect what one row of a table is: a record, a duplicate, a count of records, a visit, or a period of time."""
+"""Detect whether a table's rows are single records, duplicates, frequency counts, repeated visits or time periods.
+
+Counts can then be expanded into records, and duplicates removed.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Detect rows of totals in a table, by extending `fl_device.totals` to all cell types that the SDK reads."""
+"""Detect summary rows in a table, such as a last row labelled "Total", so that they are not taken for records.
+
+This extends `fl_device.totals` to all cell types that the SDK reads.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The benefit of a task: compare the common model with each organisation's own."""
+"""Measure whether the federated model predicts better than models that each organisation trains on its own data."""

@@ -1,4 +1,4 @@
-"""Compare the common model with one that an organisation trains on its own data only.
+"""Compare the held-out errors of the federated model and a locally trained one, with a confidence interval.
 
 Both predict the held-out records. The comparison is paired: `Differences` sums the differences between the two models'
 squared errors on the same records, and gives a confidence interval for their mean.

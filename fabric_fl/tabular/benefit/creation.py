@@ -1,4 +1,7 @@
-"""Create the masked task that measures the combined benefit of a finished task. The first organisation creates it."""
+"""Create the follow-up task that compares a finished task's federated model with local models, unless it exists.
+
+The task uses masking (secure aggregation), and measures the combined benefit for all organisations.
+"""
 
 from __future__ import annotations
 

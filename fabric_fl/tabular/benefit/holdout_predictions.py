@@ -1,4 +1,4 @@
-"""Predictions of the common model, an organisation's own model and a trivial baseline on the held-out records."""
+"""Predict the held-out records with the federated model, an organisation's own model and a trivial baseline."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Take part in the masked round that measures how much a finished task's common model beats the local models."""
+"""Run an organisation's part in the follow-up task that compares the federated model with locally trained models.
+
+That task has one masked round (secure aggregation).
+"""
 
 from __future__ import annotations
 

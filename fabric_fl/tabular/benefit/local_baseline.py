@@ -1,4 +1,4 @@
-"""The local baseline: the model that an organisation would have if it trained only on its own records.
+"""Train the model that an organisation would have with only its own records, as a baseline for the federated one.
 
 It is the task's network, or a ridge regression if that is better in five-fold cross-validation on the training records:
 a network that was designed for many organisations learns little from the records of a small one.

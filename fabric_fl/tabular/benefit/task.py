@@ -1,4 +1,6 @@
-"""The benefit task: one masked round (secure aggregation) that sums all organisations' held-out errors.
+"""Define the follow-up task that sums the held-out errors of the federated and local models, by secure aggregation.
+
+This is the benefit task. It has one masked round.
 
 Each organisation compares the common model with its own on held-out records. Only the sums of `Differences` leave it,
 and only their total is readable. As in analyses, the held-out patients of this task and of each earlier analysis are

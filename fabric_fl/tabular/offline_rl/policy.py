@@ -1,4 +1,4 @@
-"""Choose actions with a committed Q network, and record logs from a simulator."""
+"""Choose actions with a trained Q network, and record transitions by running a policy in a Gymnasium environment."""
 
 from __future__ import annotations
 

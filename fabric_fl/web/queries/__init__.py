@@ -1,4 +1,4 @@
-"""Read-only queries on the copy of the ledger, one subject per module.
+"""Read-only queries on the web server's local copy of the ledger, with one module per subject.
 
 They return plain data, which the pages show and the JSON API returns.
 """

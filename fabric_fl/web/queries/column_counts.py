@@ -1,4 +1,7 @@
-"""Summarise each column's combined initial counts, as a histogram and in words."""
+"""Summarise the distribution of each column of a task over all organisations, as a histogram and in words.
+
+The numbers are the task's combined initial counts.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Queries about initial counts, the step before a task in which each organisation counts its records' values."""
+"""Query the progress of the preliminary task in which organisations send histograms of their columns.
+
+These histograms are the initial counts. Lists of tasks show such a helper task and its main task as one entry.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An organisation's latest payments: from tasks, and by transfers, orders and offers in both directions."""
+"""List the latest token payments that an organisation made or received: task rewards, transfers and trades."""
 
 from __future__ import annotations
 

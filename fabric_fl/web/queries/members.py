@@ -1,4 +1,4 @@
-"""Query the consortium's organisations, their data declarations and the open motions."""
+"""Query the consortium's organisations, the data sets that they have declared, and the proposals open for voting."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Query the overall status: health checks, running tasks and pending actions."""
+"""Query the network's overall status for the web interface: health checks, running tasks and pending actions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sum each organisation's scores and payments over a task's settled rounds, with an incremental cache."""
+"""Sum each organisation's scores and payments over a task's rounds, and cache the sums so only new rounds are read."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""List the questions on the ledger, and determine the stage of each."""
+"""List the analyses and training tasks on the ledger, each grouped with its helper tasks, and find their progress.
+
+Such a group of tasks behind one request is called a question.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Query an organisation's pending actions and recommended next steps."""
+"""Query an organisation's to-do list: the transactions that it could submit now, and the recommended next steps."""
 
 from __future__ import annotations
 

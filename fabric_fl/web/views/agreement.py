@@ -1,4 +1,4 @@
-"""The parts of a question's page that show its organisations, their agreed plan and their contact details."""
+"""Build the sections of a task's page that show its organisations, their agreed plan and their contact details."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`/devices`: the organisation's devices, their last contact, and their share in the last round."""
+"""`/devices`: list the organisation's training devices, with their state, last contact and share of the data."""
 
 from __future__ import annotations
 

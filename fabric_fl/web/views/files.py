@@ -1,4 +1,4 @@
-"""`PUT /files`: stream a table to disk, into the organisation's workspace."""
+"""`PUT /files`: receive a data table from the browser, and stream it to the organisation's local storage."""
 
 from __future__ import annotations
 

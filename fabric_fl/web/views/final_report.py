@@ -1,4 +1,4 @@
-"""A task's closing report, on one page: question, organisations, result, payments and verification."""
+"""Build a task's one-page final report: its aim, organisations, result, payments and verification."""
 
 from __future__ import annotations
 

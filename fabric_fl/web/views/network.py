@@ -1,4 +1,4 @@
-"""The pages about the consortium as a whole: its health, what there is to do, tokens and purposes."""
+"""The pages about the whole consortium: network health, to-do list, token market, and data use by purpose."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A question's page until it has a result: what it waits for, and what people can do."""
+"""Build the page of an analysis or training task that has no result yet: whom it waits for, and what users can do."""
 
 from __future__ import annotations
 

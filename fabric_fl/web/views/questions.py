@@ -1,4 +1,8 @@
-"""`/tasks`: the list of questions, grouped into waiting for the user, under way, answered, and no longer valid."""
+"""`/tasks`: list the requested analyses as waiting for the user, under way, answered, or without a valid result.
+
+Each entry is a question: the group of tasks behind one request. The last section holds those that were replaced or
+withdrawn, have lapsed, or ended without a result.
+"""
 
 from __future__ import annotations
 

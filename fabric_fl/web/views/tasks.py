@@ -1,4 +1,4 @@
-"""Routes for the lists of questions and training tasks, and for `/tasks/TASK`, whose page depends on its stage."""
+"""Routes that list analyses and training tasks, and that choose the page for `/tasks/TASK` by the task's progress."""
 
 from __future__ import annotations
 

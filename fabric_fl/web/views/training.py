@@ -1,4 +1,4 @@
-"""The page of a training task: the common model, each organisation's contribution and payment, and who checked it."""
+"""Build a training task's page: model quality, each organisation's contribution and payment, and validators' checks."""
 
 from __future__ import annotations
 

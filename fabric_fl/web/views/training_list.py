@@ -1,4 +1,7 @@
-"""`/training`: all training tasks, and the summary of each that the home page also shows."""
+"""`/training`: list all training tasks, each with its state, progress and main metric.
+
+The home page shows the same summaries.
+"""
 
 from __future__ import annotations
 

@@ -331,7 +331,7 @@ def reinstate(ledger: FLLedger) -> ActionResult[Participant]:
 
 
 def withdraw(ledger: FLLedger, msp_id: str, private: Path | None, store: str) -> ActionResult[Participant]:
-    """Withdraw the organisation from the consortium permanently. Its tokens and contributions stay on the ledger.
+    """Permanently end the organisation's participation in tasks. Its tokens and contributions stay on the ledger.
 
     Args:
         ledger: The ledger, accessed as the organisation.
@@ -359,7 +359,7 @@ def declare(
     *,
     in_subprocess: bool = False,
 ) -> ActionResult[Declaration]:
-    """Declare on the ledger that a data file may be used for a purpose. Only a keyed digest and its size are sent.
+    """Declare on the ledger that a data file may be used for a purpose. Only its digest and example count are sent.
 
     Args:
         connection: The connection of the organisation that owns the data.

@@ -78,8 +78,6 @@ class Organisations:
 
         Updates are masked if `masked`, sent by commit and reveal if `in_two_steps`, and otherwise sealed.
 
-        Its updates are masked, or sent in two steps, or else sealed.
-
         Raises:
             RuntimeError: The organisations did not end with the same model.
         """

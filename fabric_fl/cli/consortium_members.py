@@ -153,7 +153,10 @@ def _confirm_words(question: MembershipProposal, heard: str | None) -> None:
 
 
 def _follow_motion(members: Members, motion: Motion, name: str, *, no_wait: bool, out: Output) -> None:
-    """Advance a membership motion until it is complete, and print what it is waiting for."""
+    """Advance a motion to admit or dismiss a member until it is complete, and print what it is waiting for.
+
+    With `no_wait`, stop as soon as it has to wait for others.
+    """
     from fabric_fl.network.membership.members import outcome_sentence
 
     last_printed = ""

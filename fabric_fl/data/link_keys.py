@@ -67,9 +67,8 @@ def read_identifiers(
 def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = None) -> tuple[int, Integers] | None:
     """Return the kind of a table's patient ID column and the distinct hashes of its IDs, if it has such a column.
 
-    The kind is the result of `id_header_rank` for the column's header.
-
-    They come from the schema's `group`, or else from a column of the file whose header says so.
+    The kind is the result of `id_header_rank` for the column's header. The IDs come from the schema's `group`, or
+    else from a column of the file whose header suggests IDs. Without either, the result is None.
 
     Args:
         data: The table's file or DataFrame. Cursors and packed tables cannot be read again.

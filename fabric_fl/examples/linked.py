@@ -144,8 +144,6 @@ def joined_odds() -> tuple[int, list[Pooled]]:
 
     Return the number of complete records, and the coefficients in the order of the task's columns.
 
-    They are in the order in which the task has its columns.
-
     Raises:
         ExamplesMissingError: The data or statsmodels is not installed.
     """

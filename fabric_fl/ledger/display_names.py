@@ -6,7 +6,7 @@ A sentence is made of parts, so that an organisation whose MSP id is `All` chang
     named(waits, {"Org2MSP": "Hospital 2"})  # heart waits for Hospital 2 (Org2MSP) to join
 """
 
-# ruff: noqa: PLC0414 - the three functions of `_words` are imported from here, too
+# ruff: noqa: PLC0414 - the three functions of `_text` are imported from here, too
 from __future__ import annotations
 
 import datetime

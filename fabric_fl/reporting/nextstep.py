@@ -98,8 +98,6 @@ def next_steps(
 
     Required steps come before optional ones; within each, the organisation's own come first.
 
-    Its own come before those of others, and choices last.
-
     Args:
         ledger: The ledger, connected as that organisation, or a local copy of it.
         msp_id: MSP ID of the organisation.

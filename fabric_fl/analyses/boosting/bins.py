@@ -63,7 +63,7 @@ class Feature:
 
 
 def last_cells(counts: Sequence[int], bins: int) -> Iterator[int]:
-    """Yield the index of the last histogram cell in each quantile bin of a numeric feature.
+    """Yield the index of the histogram cell that ends each quantile bin of a numeric feature, except the last bin.
 
     A bin ends where the running count reaches another j/(bins - 1) of the total.
     """

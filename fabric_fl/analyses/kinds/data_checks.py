@@ -56,7 +56,7 @@ def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterato
 
 
 def levels_without_outcome(table: Table, name: str) -> dict[str, int]:
-    """Return the record count of each level of a column in which no outcome occurred, though ten were expected."""
+    """Return the record count of each level of a column that has no outcome, although ten or more were expected."""
     known, occurred = table.given(table.schema.target), table.values[table.schema.target] == 1
     members = {
         level: known & (table.values[name] == code) for code, level in enumerate(table.schema.column(name).answers)

@@ -261,7 +261,10 @@ class Logistic(Regression):
             yield SAME_LENGTH_QUESTION
 
     def check_design(self) -> None:
-        """Raise `StudyError` if the plan says that follow-up times differ, or a follow-up time is a predictor."""
+        """Raise `StudyError` if the plan says that follow-up times differ, so that risks cannot be compared.
+
+        If it says that they are equal, a follow-up time among the predictors is rejected too.
+        """
         is_same = self.plan.design.get(SAME_LENGTH)
         if is_same is False:
             raise StudyError(

@@ -124,7 +124,7 @@ class FolderJoining:
         self._profile = newcomer.begin(self._request)
 
     def _run_in_background(self, step: Callable[[], None]) -> None:
-        """Run a step of joining in a daemon thread, and store any error's message in `problem`."""
+        """Run a step of joining in a daemon thread, and store a `FabricFLError`'s message and remedy in `problem`."""
 
         def run() -> None:
             try:

@@ -1,1 +1,4 @@
-"""Benchmarks of speed and memory: `python -m bench` writes `bench/results.json`, and `--table` prints it."""
+"""Benchmarks of fabric-fl's speed, memory use, accuracy and privacy.
+
+`python -m bench` writes `bench/results.json`, and `--table` prints it.
+"""

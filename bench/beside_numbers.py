@@ -1,4 +1,7 @@
-"""Extract the numbers from fabric-fl's results and papers, under the names that `beside_r.R` uses."""
+"""Extract the statistics from fabric-fl's analysis results and journal tables, to compare them with R's.
+
+They get the names that `beside_r.R` uses.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Validate the federated analyses against R: five organisations analyse public data, and R the pooled records.
+"""Validate the federated analyses on public data by comparing their results with R's on the pooled records.
 
     python -m bench.beside_r [--each] [--papers FOLDER] [NAME]
 

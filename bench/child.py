@@ -1,4 +1,4 @@
-"""A benchmark's child process, which reads requests and writes answers as JSON lines."""
+"""Start a benchmark's child process, send it requests and read its answers, as lines of JSON."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Benchmark each writing function of the contract against a no-op function, on the same devnet.
+"""Benchmark each state-changing chaincode function against a no-op function, on the development network.
 
 Transactions per second are those of one client that waits for each commit; CPU is that of devnet and of the three
 organisations' chaincode processes together.

@@ -1,4 +1,4 @@
-"""The contract benchmark's workload: a valid call of every writing function, in the order that a task needs."""
+"""The chaincode benchmark's workload: one valid call of every state-changing function, in a valid order."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The contract's process for benchmarks, with two extra functions: a no-op, and one that fills an account.
+"""Run the chaincode for benchmarks, with two extra functions: a no-op, and one that fills a token account.
 
 Noop() writes nothing. Fill(owner, first, count) writes `count` entries of one token each.
 """

@@ -1,4 +1,4 @@
-"""The tables of docs/measured.md that say what a round costs, from the saved benchmark results."""
+"""Format the saved benchmark results as the tables in docs/measured.md that show what a training round costs."""
 
 from __future__ import annotations
 

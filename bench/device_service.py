@@ -1,4 +1,4 @@
-"""The device benchmark's server process, which runs a round on request and reports its time and memory."""
+"""The server process of the cross-device benchmark: it runs a round on request and reports its time and memory."""
 
 from __future__ import annotations
 

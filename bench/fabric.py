@@ -1,4 +1,4 @@
-"""Benchmark a small model's round on Hyperledger Fabric against the latency of its sequential transactions."""
+"""Time a training round on Hyperledger Fabric, and compare it with the latency of the transactions it waits for."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A minimal key-value chaincode, for measuring the ledger without the contract. Run it to start its server."""
+"""A minimal key-value chaincode and its server, for benchmarking the ledger without fabric-fl's own chaincode."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""Benchmark secure aggregation: masking against quantising only, and a masked round against a plain one."""
+"""Benchmark the time that secure aggregation (masking) adds to preparing an update, and to a whole round."""
 
 from __future__ import annotations
 

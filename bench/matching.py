@@ -1,4 +1,4 @@
-"""Measure the accuracy of automatic column matching: `python -m bench.matching`.
+"""`python -m bench.matching`: measure how accurately a table's columns are matched to a schema's automatically.
 
 Public tables of different origin are matched with each other, each pair both ways: one provides the schema, and the
 other is the organisation's table. The correct matches were decided by hand.

@@ -1,4 +1,4 @@
-"""`python -m bench.precision`: what quantisation costs in accuracy, for the choice of f and the bound.
+"""`python -m bench.precision`: measure the accuracy lost by quantising updates, by precision and clipping bound.
 
 The hospitals of `bench/patients.py` train for ten rounds by FedAvg, once summed in float64 and once for each f and
 bound; everything else is equal. The table is in precision.md.

@@ -1,4 +1,4 @@
-"""`python -m bench.privacy`: measure what updates and their sums reveal (gradient leakage).
+"""`python -m bench.privacy`: try to reconstruct patients' records from updates and their sums (gradient leakage).
 
 The first layer of a dense network reveals its input: after one step on one patient, each of a neuron's weights has
 changed by the patient's measurement times the change of its bias (Phong et al. 2018). The recovered input is compared

@@ -1,4 +1,4 @@
-"""Benchmark the AUC of boosted trees with the minimum group size, without it, and against XGBoost."""
+"""Compare the AUC of boosted trees with and without the privacy limit on small groups, and with XGBoost's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Benchmark the training time of boosted trees on four organisations' loans, each in a separate process, on devnet."""
+"""Time the federated training of boosted trees on loan data, with four organisations in separate processes.
+
+It runs on devnet.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Benchmark what users wait for outside a round: reading a large table, analysing it, and starting a command.
+"""Benchmark the time to read a large table, to analyse it, and to start a `fabric-fl` command.
 
 Each value is a ratio of processor times. The two sides take turns, and their medians are compared.
 """

@@ -1,4 +1,6 @@
-"""Check the estimated benefit of the common model against a simulated truth: `python -m bench.worth [network]`.
+"""Check by simulation the estimate of how much better the federated model is than each organisation's own.
+
+Run it with `python -m bench.worth [network]`.
 
 Patients are simulated, so it is known how much closer to each patient's true risk the common model is than the
 organisations' own models. Without an argument, it simulates a hundred tasks in this process, with the functions that

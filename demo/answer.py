@@ -1,4 +1,4 @@
-"""Plot the demo's result: the birth weights that the common model predicts, over a scatter plot of all births."""
+"""Plot the demo's result: the birth weights that the federated model predicts, over a scatter plot of all births."""
 
 from __future__ import annotations
 

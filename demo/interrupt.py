@@ -1,4 +1,4 @@
-"""Reliable Ctrl-C handling for the demo.
+"""Handle Ctrl-C in the demo so that it stops even if a library swallows KeyboardInterrupt.
 
 Python raises KeyboardInterrupt wherever the program happens to be, and a library that catches everything during its
 import swallows it. So the signal also sets a flag, which the demo checks between steps.

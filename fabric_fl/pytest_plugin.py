@@ -1,4 +1,6 @@
-"""A devnet for your tests: pytest finds this plugin automatically, and a test starts a network in one line.
+"""A pytest plugin whose `fabric_devnet` fixture starts a local development network with fabric-fl's chaincode.
+
+pytest finds this plugin automatically, and a test starts a network in one line.
 
 ::
 

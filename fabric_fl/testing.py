@@ -1,4 +1,4 @@
-"""A network for tests and benchmarks, with real processes of devnet and of the chaincode.
+"""Start a local network for tests and benchmarks, with devnet and fabric-fl's chaincode as real processes.
 
 with Network(organizations=3) as network:
 with network.gateway("org1") as gateway:

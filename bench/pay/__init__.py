@@ -1,1 +1,1 @@
-"""Benchmarks of the payment rules in docs/pay.md: simulated consortiums on real data, with the product's code."""
+"""Simulations on real data of how fairly the scoring rules in docs/pay.md pay organisations for their updates."""

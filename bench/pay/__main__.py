@@ -1,4 +1,4 @@
-"""`python -m bench.pay` simulates what the scoring rules pay, and writes the tables into README.md."""
+"""`python -m bench.pay`: simulate what each scoring rule pays, and write the tables into bench/pay/README.md."""
 
 from __future__ import annotations
 

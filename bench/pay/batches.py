@@ -1,4 +1,7 @@
-"""Simulate ten runs of a task at once: vectorised training, then the product's own scoring and settlement."""
+"""Simulate ten training runs at once with vectorised code, then score the updates and compute the payments.
+
+Scoring and settlement are the product's own.
+"""
 
 from __future__ import annotations
 

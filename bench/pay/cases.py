@@ -1,4 +1,7 @@
-"""Simulate poisoning attacks against each robust aggregation rule, for the second and third table of README.md."""
+"""Simulate poisoning attacks under each aggregation rule; measure accuracy, attack success and attackers' pay.
+
+`python -m bench.pay` writes the results into bench/pay/README.md, as the tables "Equal data" and "Skewed data".
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Fairness goals for the payment rules: the rows and columns of the table of goals in README.md.
+"""Define fairness goals for payments, such as low pay for free riders, and measure them in simulated training.
+
+They are the rows and columns of the table of goals in bench/pay/README.md.
 
 There is no goal for the least paid of equal or skewed members, because exact Shapley values pay those little too.
 

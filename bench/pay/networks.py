@@ -1,4 +1,7 @@
-"""Small neural networks in numpy, vectorised over many runs: one at a time, the payment benchmarks take hours."""
+"""Small neural networks in numpy that train many simulated runs at once, to speed up the payment benchmarks.
+
+With one run at a time, those benchmarks take hours.
+"""
 
 from __future__ import annotations
 

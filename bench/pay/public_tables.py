@@ -1,4 +1,4 @@
-"""Six public tables on which no rule was tuned, divided among organisations in several ways."""
+"""Load six public data sets on which no payment rule was tuned, and divide them among simulated organisations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Baseline payment rules that the product does not have. Each returns the members' shares of the reward budget.
+"""Alternative payment rules that fabric-fl does not offer, as baselines for the payment benchmarks.
+
+Each returns the members' shares of the reward budget.
 
 They see all held-out records together, which no organisation in a real task does.
 

@@ -1,4 +1,4 @@
-"""Detect table rows that are not records, and rows that stray separators or quotation marks have split wrongly."""
+"""Detect table rows that are not data records, or that were split wrongly by a stray separator or quotation mark."""
 
 from __future__ import annotations
 

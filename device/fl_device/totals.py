@@ -1,4 +1,7 @@
-"""Detect rows of totals, such as "Total" or "Ward A Average". Devices, the SDK and drafts share this rule."""
+"""Detect a table's summary rows, such as "Total" or "Ward A Average", so that they are not read as records.
+
+Devices, the SDK and drafts share this rule.
+"""
 
 from __future__ import annotations
 

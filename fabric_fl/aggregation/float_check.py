@@ -1,4 +1,4 @@
-"""Check that floating-point arithmetic follows IEEE 754 and does not flush subnormal numbers to zero.
+"""Check that this thread does not flush subnormal numbers to zero, which would make validators' models differ.
 
 Importing TensorFlow (or a library built with -ffast-math) can set the processor to flush subnormal numbers to zero. The
 sum would still be right, the next model would not be: validators would disagree in the last bits of a few tiny weights.

@@ -1,4 +1,6 @@
-"""Aggregate a round of a linked analysis, whose updates hold additive secret shares ("pieces") of totals.
+"""Add up the additive secret shares of totals in a round of vertical federated learning (a linked analysis).
+
+The code calls the shares "pieces".
 
 There are four updates, and two of them hold each share. The two copies must agree. The shares of a total add up to it
 modulo 2^64, and the model stores the totals as base-256 digits. docs/crossing-protocol.md defines the totals; this

@@ -1,4 +1,4 @@
-"""Streaming readers for updates and the starting model or state, so that memory does not grow with the model."""
+"""Read updates, and a round's starting model and optimiser state, block by block to keep memory use constant."""
 
 from __future__ import annotations
 

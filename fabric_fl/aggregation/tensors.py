@@ -1,4 +1,4 @@
-"""Immutable named tensors in model order."""
+"""`Tensors`, an immutable ordered collection of a model's named arrays, and `Layout`, their names and shapes."""
 
 from __future__ import annotations
 

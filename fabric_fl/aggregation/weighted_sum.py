@@ -1,4 +1,4 @@
-"""Weighted sums of quantised values, exact and fast."""
+"""Compute the exact weighted sum of quantised (integer) model updates."""
 
 from __future__ import annotations
 

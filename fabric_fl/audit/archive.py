@@ -1,4 +1,4 @@
-"""The export's file format: a canonical POSIX tar archive, in which any changed byte is detected.
+"""Write and read an audit export as a canonical POSIX tar archive, in which any changed byte is detected.
 
 Every byte of it follows from the contents: members in the order of the manifest, which is the first, headers without
 owner, time or mode, padding of zeros, two empty blocks at the end. So whatever byte is changed, it either no longer

@@ -1,4 +1,4 @@
-"""Consistency checks of a round's records: selection, commitments, proofs, median scores and payments.
+"""Check that a round's ledger records agree: trainer selection, commitments, proofs, median scores and payments.
 
 Scores cannot be recomputed, because held-out records are private. They are checked against their commitments.
 """

@@ -1,4 +1,4 @@
-"""Recompute the rounds of an export, and list those that cannot be checked, with the reason."""
+"""Recompute the training rounds in an audit export, and list those that cannot be checked, with the reason."""
 
 from __future__ import annotations
 

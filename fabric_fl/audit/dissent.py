@@ -1,4 +1,4 @@
-"""Find dissenting attestations: those whose result does not follow from the round's updates.
+"""Find validators that signed (attested) a round result which does not follow from the round's updates.
 
 A false attestation that was outvoted changes nothing that was committed, so it does not fail the audit. It is reported
 because it is signed and stays on the ledger.

@@ -1,4 +1,7 @@
-"""Collect a task's records for an auditor: the queries that docs/audit.md runs with Fabric's `peer` program."""
+"""Query a task's ledger records, each peer's latest block hash and a block's endorsers, for an auditor.
+
+These are the queries that docs/audit.md runs with Fabric's `peer` program.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Audit the messages that parties exchanged in a round of a linked analysis (vertical federated learning)."""
+"""Check that the parties in a round of vertical federated learning recorded matching digests of their messages."""
 
 from __future__ import annotations
 

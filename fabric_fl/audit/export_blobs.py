@@ -1,4 +1,7 @@
-"""Collect the blobs for an export. A round's updates are included only if the exporter validates that round."""
+"""Collect the model and update files (blobs) for an audit export.
+
+A round's updates are included only if the exporter validates that round.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Results of a replay: for committed rounds, for uncommitted rounds, and for the whole task."""
+"""Data classes for the results of recomputing a task in an audit: for each round, and for the whole task."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Look up a round's context on the ledger: trainers' eligibility, votes and corrected attestations.
+"""Look up ledger records that explain an audited round's outcome: trainers' eligibility, votes and corrections.
 
 It is needed only if the round's own records do not explain its outcome. A trainer's status and declarations are
 separate records. A peer's history has all their versions, but does not show whether one was written before or after a

@@ -1,4 +1,4 @@
-"""A reference-counted local cache of blobs from remote stores, which deletes copies that are no longer used."""
+"""A reference-counted local cache of blobs from remote stores, which keeps only the last few unused copies."""
 
 from __future__ import annotations
 

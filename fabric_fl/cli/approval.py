@@ -1,4 +1,4 @@
-"""`fabric-fl approval`: request and record approvals for sharing data."""
+"""`fabric-fl approval`: request and record an organisation's internal approval to use its data in a task."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl channel`: proposals to change the channel, to be signed and sent with Fabric's own `peer` program."""
+"""`fabric-fl channel`: write channel configuration updates, to be signed and sent with Fabric's `peer` program."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl compare`: compare the common model with one trained only on the organisation's own data."""
+"""`fabric-fl compare`: compare the federated model with one trained only on the organisation's own data."""
 
 from __future__ import annotations
 

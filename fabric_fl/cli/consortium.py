@@ -1,4 +1,4 @@
-"""`fabric-fl consortium`: show the members, and vote on motions."""
+"""`fabric-fl consortium`: set up and show the consortium, and vote on motions such as adding a member."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl example`: run a complete example, from the organisations' files to a common model or an analysis."""
+"""`fabric-fl example`: run a complete example, from the organisations' files to a federated model or an analysis."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl ledger`: read the current records and their history."""
+"""`fabric-fl ledger`: print the ledger's raw records, their history, and the schema of the contracts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`fabric-fl network`: start, inspect and stop a network on Hyperledger Fabric or devnet."""
+"""`fabric-fl network`: install, start, inspect and stop a Hyperledger Fabric network or a development network."""
 
 from __future__ import annotations
 

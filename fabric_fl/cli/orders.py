@@ -1,4 +1,4 @@
-"""`fabric-fl orders`: order compute at a listed price, with the tokens held in escrow."""
+"""`fabric-fl orders`: buy computing work from another organisation at its listed price, with tokens in escrow."""
 
 from __future__ import annotations
 

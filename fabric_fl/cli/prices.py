@@ -1,4 +1,4 @@
-"""`fabric-fl prices`: publish and show price lists for compute, in tokens."""
+"""`fabric-fl prices`: publish and show the prices, in tokens, that organisations charge for computing work."""
 
 from __future__ import annotations
 

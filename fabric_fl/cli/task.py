@@ -1,4 +1,4 @@
-"""`fabric-fl task`: create, list and show tasks."""
+"""`fabric-fl task`: create, list, show, start, replace and cancel tasks, and elect their validators."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""`fabric-fl todo`: list the next steps, who takes them and why. Other commands print the first one."""
+"""`fabric-fl todo`: list the pending steps, which organisation must take each, and why.
+
+Other commands print the first one.
+"""
 
 from __future__ import annotations
 

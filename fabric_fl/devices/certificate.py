@@ -1,4 +1,4 @@
-"""TLS certificates of the device service, from a private certificate authority, the only one that devices trust.
+"""Issue the device service's TLS certificate from a private certificate authority, the only one devices trust.
 
 It is independent of the channel's authorities. A stolen device can call the service until it is removed, but it is
 never a member of the consortium.

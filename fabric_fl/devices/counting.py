@@ -1,4 +1,4 @@
-"""Collect histograms from an organisation's devices, for the counts that precede a task.
+"""Add up column histograms from an organisation's devices, to summarise their data before a task is created.
 
 Each device sends a histogram of each column. The organisation adds them up and treats the total like its own table, so
 the same rules protect small counts before anything is sent.

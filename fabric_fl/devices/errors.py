@@ -1,4 +1,4 @@
-"""The error for registering and serving devices, with a remedy for each code."""
+"""`DeviceError`, raised if devices cannot be registered or served, and the advice for each of its error codes."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Jobs: an organisation's process that trains, validates and settles a task's rounds, and its crash journal."""
+"""Run a job: the process in which one organisation trains, validates and settles the rounds of a task."""

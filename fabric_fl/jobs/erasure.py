@@ -1,4 +1,4 @@
-"""Erase an organisation's masking keys and table copies when it withdraws for good."""
+"""Delete an organisation's secure aggregation keys and stored copies of its data when it withdraws permanently."""
 
 from __future__ import annotations
 

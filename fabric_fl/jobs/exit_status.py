@@ -1,4 +1,6 @@
-"""A job's exit status, which a supervisor reads from `said.json` in the task's private folder.
+"""Write and read `said.json`, the file that tells a supervising process how a job ended.
+
+The file is in the task's private folder.
 
 A job that is killed leaves no status, and can simply be restarted.
 """

@@ -1,4 +1,6 @@
-"""The crash journal: a job's private write-ahead files, fsynced before the matching transaction is sent.
+"""A job's write-ahead journal: save updates, nonces and scores before they are sent, to resume after a crash.
+
+Each file is fsynced before the matching transaction is sent.
 
 A participant that is killed between any two steps reads its journal and goes on with the same update, the same
 nonce and the same scores. It never trains again for a round to which it has submitted: a second update could not be

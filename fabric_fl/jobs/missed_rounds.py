@@ -1,4 +1,4 @@
-"""Report the rounds that an outage has cost an organisation."""
+"""Tell the user which training rounds their organisation missed because of an outage."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Precondition checks before a job joins a task, so that it does not fail after the other organisations have worked."""
+"""Check that an organisation is ready for a task before it joins, so that it does not fail in the middle."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Delete the table copies that are kept for running analyses, and erase single patients from them."""
+"""Delete an organisation's stored copies of its data once analyses have ended, and erase one patient on request."""
 
 from __future__ import annotations
 

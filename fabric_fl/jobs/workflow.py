@@ -1,4 +1,4 @@
-"""Run in order the ledger tasks of one analysis or training: record counts, the main task, and follow-up tasks."""
+"""Take part in a task from start to finish: the record counts before it, its rounds, and any follow-up tasks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Convert losses, optimizers and metrics of Keras, TensorFlow Federated and PyTorch to the fields of a task.
+"""Translate loss, optimizer and metric objects of Keras, TensorFlow Federated and PyTorch into a task's settings.
 
 Each object is compared with the one that trainers will build from these. If they differ, the object is rejected.
 """

@@ -1,4 +1,4 @@
-"""Allowlist of the model factories that may be imported for a task. It is empty by default.
+"""The allowlist of model-building functions that a task may have imported on this machine; empty by default.
 
 Tasks come from other organisations, so the person who runs a command or program lists the trusted factories by their
 full names. A permission never comes from a task file, the ledger or a web page.

@@ -1,4 +1,4 @@
-"""Tensors that an organisation carries from round to round, in its private folder."""
+"""Save and load the tensors that an organisation keeps privately between training rounds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Train a model on one organisation's data only, for comparisons and trials. Nothing is sent."""
+"""Train a model on one organisation's data alone, without sending anything, as a baseline or a trial run."""
 
 from __future__ import annotations
 

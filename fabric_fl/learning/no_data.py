@@ -1,4 +1,4 @@
-"""The trainer of an organisation that takes part without data."""
+"""A placeholder trainer for an organisation without data, which raises an error if asked to train or evaluate."""
 
 from __future__ import annotations
 

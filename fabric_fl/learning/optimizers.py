@@ -1,4 +1,4 @@
-"""The clients' optimizers by their names in a task, with the settings that a task may give each.
+"""The optimizers that a task may name for local training, with the settings and default values of each.
 
 Names and defaults are TensorFlow Federated's. Trainers for other libraries translate them.
 """

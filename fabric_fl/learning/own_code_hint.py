@@ -1,4 +1,4 @@
-"""Add a hint about own training code to every error that rejects a model, a loss or an optimizer."""
+"""Extend errors about an unsupported model, loss or optimizer with the hint to use custom training code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Client calls for the market: price lists, job orders and token offers. `fabric-fl docs market` has the states."""
+"""Ledger client methods for the market: price lists, orders for computing work, and offers to trade tokens.
+
+`fabric-fl docs market` has the states.
+"""
 
 from __future__ import annotations
 

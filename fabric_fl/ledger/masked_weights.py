@@ -1,4 +1,4 @@
-"""Find the masked tasks whose sums can be combined, and keep each organisation's weight the same across them.
+"""Keep an organisation's aggregation weight equal across secure aggregation tasks whose sums could be combined.
 
 An organisation keeps the weight of its first masked task on the same data for good. The same trainers then always give
 the same sum, so training with the same partners again reveals nothing new. With changing weights, each task would add

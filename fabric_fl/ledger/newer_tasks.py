@@ -1,4 +1,4 @@
-"""Forward compatibility: tasks created by a newer version can be listed, but not used where every field matters."""
+"""Read tasks that a newer fabric-fl created: tolerate unknown fields in listings, and reject them elsewhere."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rejected updates: whose update a round rejected and why, as sentences for the user."""
+"""List the model updates that a task's rounds rejected, with whose they were and why, as messages for the user."""
 
 from __future__ import annotations
 

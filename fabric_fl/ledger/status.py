@@ -1,4 +1,7 @@
-"""`TaskStatus`, the response of `tasks:Status`. The types of the other responses are in `fl_chaincode.responses`."""
+"""`TaskStatus`: a task's current state and the actions that are due, as the query `tasks:Status` returns them.
+
+The types of the other responses are in `fl_chaincode.responses`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The transport for contract calls: JSON encoding, retry with backoff, and refusals as `LedgerRefused`.
+"""Send chaincode calls: encode them as JSON, retry with backoff, and raise `LedgerRefused` if one is rejected.
 
 Transient failures are retried with fresh reads: conflicts with other transactions, peers that briefly disagree, and a
 gateway or chaincode process that restarts. A transaction that may have been sent is followed up under its own ID, and

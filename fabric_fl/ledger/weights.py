@@ -1,4 +1,4 @@
-"""The members' weights in a masked task, by which each group's sum is divided."""
+"""Look up members' aggregation weights in a task with secure aggregation, and warn if they are very unequal."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Define the chaincode processes: each organisation runs its own, to endorse transactions."""
+"""Define how each local organisation's chaincode server process is started."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The devnet engine: an embedded ledger for one machine, in a single process that also executes the contract."""
+"""Configure and launch devnet, the single-process stand-in for Hyperledger Fabric, as a network's ledger.
+
+That process also executes the contract.
+"""
 
 from __future__ import annotations
 

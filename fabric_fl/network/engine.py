@@ -1,4 +1,4 @@
-"""Choose a network's engine, Hyperledger Fabric or devnet, and locate Fabric's programs."""
+"""Choose whether a network runs on Hyperledger Fabric or on the built-in devnet, and locate Fabric's programs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Gradient-based update scores (the rules `merit` and `standing`): each update's reduction of the held-out loss.
+"""Score each update by how much it reduces a validator's held-out loss, as estimated from the loss's gradient.
+
+These are the scores of the rules `merit` and `standing`.
 
 With k updates u_i, each taken as a movement of the weights, whatever number of examples it claims:
 

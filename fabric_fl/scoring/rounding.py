@@ -1,4 +1,4 @@
-"""Round the metrics that validators of a masked task publish, to limit what they reveal about held-out records.
+"""Round the evaluation metrics published under secure aggregation, to limit what they reveal of held-out records.
 
 An exact proportion of a known number of people is a count: of 40 people, an accuracy of 0.925 and a recall of 0.8
 reveal how many are ill. A proportion has a standard error of up to 1/(2√n) anyway, so it is published no finer.

@@ -1,4 +1,4 @@
-"""Declare an organisation's data for a purpose, and set its privacy budget, from a program."""
+"""Record on the ledger that an organisation's data may be used for a purpose, optionally with a privacy budget."""
 
 from __future__ import annotations
 

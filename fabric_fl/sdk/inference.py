@@ -1,4 +1,4 @@
-"""Inference with a committed model: predictions, a policy's best action, and the table of an analysis."""
+"""Use a task's model: predict for new data, choose a policy's best action, or get an analysis's result table."""
 
 from __future__ import annotations
 

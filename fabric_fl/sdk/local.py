@@ -1,4 +1,4 @@
-"""A network of several organisations on this computer, for trying a task.
+"""`LocalNetwork`: run a network of several organisations on this computer from Python, to try out a task.
 
 Nothing is simulated: each organisation has its own identity, folder and store, and every update is an endorsed
 transaction. Only the training runs in one process, with a thread for each organisation.

@@ -1,4 +1,4 @@
-"""The `on_round` callback, which `train` calls for each committed model."""
+"""Call the user's `on_round` callback for each new model that is committed during `train`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""End a cancelled task without waiting for its round."""
+"""Finish a task whose cancellation was requested, by aborting its round on the ledger if it has no update yet."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Draft a follow-up task with other trainers: continue from the newest model, or repeat an analysis."""
+"""Draft a task that continues training from an earlier task's newest model, or that repeats its analysis.
+
+The new task may have other trainers.
+"""
 
 from __future__ import annotations
 

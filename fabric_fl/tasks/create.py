@@ -1,4 +1,4 @@
-"""Creating a task: publish its initial model, lock its budget, write it to the ledger."""
+"""Create a task: publish its initial model, lock the tokens for its rewards, and write it to the ledger."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Declare data for a purpose: write its number of examples and a keyed digest to the ledger."""
+"""Record on the ledger that a data set may be used for a purpose, giving only its size and a keyed digest."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Show the fields of a task as keywords of `create_task`, in `help` and in completion.
+"""Add a task's fields to the signature and docstring of `create_task`, so that `help` and completion show them.
 
 Editors that do not run Python read a stub of this module, which is generated for the wheel from the same tables.
 """

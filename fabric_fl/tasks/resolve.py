@@ -1,4 +1,7 @@
-"""Complete a task draft from the ledger: replace names by MSP IDs, choose validators, and keep earlier defaults."""
+"""Complete a new task's settings from the ledger: turn names into MSP IDs, and choose default validators.
+
+If the task exists already, it keeps the defaults that it was given.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reject an analysis that uses a column naming the organisations, because it would reveal each one's totals."""
+"""Reject an analysis that uses a column whose values are the organisations' names: it would reveal their totals."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`Question` groups the tasks behind one user's request: initial counts, main task, survival curves and benefit.
+"""`Question`: a main task together with its helper tasks (record counts, survival curves, model comparison).
 
     NAME-data, NAME-data-2    the initial counts, exact or rounded to multiples of three
     NAME                      the task that gives the result

@@ -1,4 +1,4 @@
-"""Draw the default validators of a task, reproducibly from its ID."""
+"""Choose a task's default validators pseudo-randomly, with the task's ID as the seed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``python -m hlf.devnet``: a devnet in the foreground, until SIGTERM or Ctrl-C."""
+"""``python -m hlf.devnet``: run a development Fabric network in the foreground, until SIGTERM or Ctrl-C."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The control interface for injecting faults from another process: one JSON object per line, over loopback.
+"""A loopback server and client through which tests inject faults into a running devnet, as lines of JSON.
 
     {"fault": "lag", "arguments": {"msp_id": "Org1MSP"}}  →  {"result": null}  or  {"error": "…"}
 

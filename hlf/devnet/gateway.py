@@ -1,4 +1,4 @@
-"""Fabric's Gateway service on one organisation's endpoint.
+"""Devnet's implementation of Fabric's Gateway gRPC service, through which clients query and submit transactions.
 
 Codes, texts and details of failures are those of Fabric's ``internal/pkg/gateway``: its clients decide by them.
 """

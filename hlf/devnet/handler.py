@@ -1,4 +1,4 @@
-"""The peer's side of the chaincode shim protocol: answer a chaincode's state requests from the right simulator.
+"""The peer's side of the chaincode shim protocol: answer a running chaincode's requests to read and write state.
 
 `hlf.devnet.chaincode` provides the transport, and this module the protocol of Fabric's ``core/chaincode/handler.go``.
 Every response echoes the channel and transaction id, because a chaincode runs many transactions on one stream.

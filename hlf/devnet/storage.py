@@ -1,4 +1,7 @@
-"""Devnet's state folder: keys, CA registries, packages, ports and ledger, which are only useful together."""
+"""The folder in which devnet keeps its state: keys, CA registries, chaincode packages, ports and the ledger.
+
+These are only useful together.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Fabric's query chaincodes: ``qscc`` over the ledger and ``cscc`` over channels.
+"""Devnet's versions of Fabric's system chaincodes: ``qscc`` for ledger queries and ``cscc`` for channel queries.
 
 They answer on the peer, outside any simulation. Texts are Fabric's (``core/scc``).
 """

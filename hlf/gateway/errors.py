@@ -1,4 +1,6 @@
-"""Errors of the Gateway client, one class for each step of a transaction, because each needs a different response.
+"""Errors of the Gateway client, with one class for each step of a transaction, such as endorsing or submitting.
+
+Each needs a different response.
 
 GatewayError
 ├── EvaluateError        a query was not answered

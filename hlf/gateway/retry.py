@@ -1,4 +1,4 @@
-"""Retry with backoff that applies a transaction at most once, and the classification of errors as transient or final.
+"""Retry transient failures of queries and transactions with backoff, without ever applying a transaction twice.
 
 A transaction that may have been sent is retried under the same id until its outcome is known: the same bytes are
 resubmitted, and the same status is requested again. Only a call that certainly changed nothing is started again, from

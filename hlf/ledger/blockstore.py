@@ -1,4 +1,4 @@
-"""Blocks as they were committed, and the index from transaction ids to them."""
+"""Store a channel's committed blocks, and look them up by number or by transaction id."""
 
 from __future__ import annotations
 

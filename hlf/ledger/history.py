@@ -1,4 +1,4 @@
-"""A key's history: which transactions wrote it, and what."""
+"""List the past values of a ledger key, with the transaction that wrote each."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Read/write sets: what a simulation read and wrote, in the bytes that every endorser must agree on.
+"""Build and parse read/write sets: the keys that a transaction read and wrote, in Fabric's deterministic encoding.
 
 Order and encoding follow Fabric's ``rwsetutil``: namespaces and keys in byte order, one read and one write a key,
 range queries in the order in which they were begun. Python compares strings by code point, which orders them as

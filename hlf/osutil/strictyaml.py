@@ -1,4 +1,4 @@
-"""Strict reading of a YAML or JSON document whose errors name file, line and field."""
+"""Read YAML or JSON documents with strict checks, raising errors that name the file, line and field."""
 
 from __future__ import annotations
 

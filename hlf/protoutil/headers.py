@@ -1,4 +1,4 @@
-"""The headers of proposals, transactions and seek requests, and the transaction id."""
+"""Build the headers of Fabric's proposals, transactions and block requests, and compute transaction ids."""
 
 from __future__ import annotations
 

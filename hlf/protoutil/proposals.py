@@ -1,4 +1,4 @@
-"""Proposals and their responses: what a client asks an endorser to simulate, and what it signs."""
+"""Build, sign, hash and parse Fabric's transaction proposals, and build the endorsers' signed responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Envelopes: transactions made of endorsements, and signed requests to orderers and deliver services."""
+"""Build, sign and parse Fabric's envelopes: endorsed transactions, and requests for blocks."""
 
 from __future__ import annotations
 

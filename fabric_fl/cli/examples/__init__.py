@@ -1,1 +1,1 @@
-"""The runners behind `fabric-fl example`."""
+"""The code that runs the demonstrations of `fabric-fl example` on a local network."""

@@ -1,4 +1,4 @@
-"""The options `--accept-only` and `--accept`, with which a command waives checks."""
+"""The options `--accept` and `--accept-only`, with which a user skips all or some of a command's safety checks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Choose the model that a command uses when `--number` is not given."""
+"""Choose a task's best model for a command, unless the user names another with `--number`."""
 
 from __future__ import annotations
 

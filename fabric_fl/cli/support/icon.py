@@ -1,4 +1,4 @@
-"""Desktop launcher for the web interface, and the saved address that `fabric-fl login` uses by default."""
+"""Write a desktop launcher for the web interface, and save its address as the default for `fabric-fl login`."""
 
 from __future__ import annotations
 

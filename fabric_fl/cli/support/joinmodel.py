@@ -1,4 +1,4 @@
-"""Try an invitation's model on a table, before the organisation joins."""
+"""Evaluate the model that comes with an invitation on the invited organisation's own table, before it joins."""
 
 from __future__ import annotations
 

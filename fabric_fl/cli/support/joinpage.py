@@ -1,4 +1,4 @@
-"""Back end of the newcomer's web page, which runs the steps of `fabric-fl join` one at a time."""
+"""Back end of the web page on which an invited organisation joins: it runs `fabric-fl join` step by step."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Choose the patient population of a drafted task, from `--population` or a prompt."""
+"""Ask which group of patients (population) a new task's data describe, unless `--population` names it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Add `fabric-fl` commands to the remedies of errors from `hlf`, the Fabric client, which does not know them."""
+"""Add suggested `fabric-fl` commands to the advice in errors that the Fabric library `hlf` raises."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Save the data options of `participant run` in the private folder, and load them again.
+"""Save the data options of `participant run` in the organisation's private folder, for later commands to reuse.
 
 Later commands, such as `compare`, then read the same records in the same way.
 """

@@ -1,4 +1,7 @@
-"""`fabric-fl task create --wait`: wait for the initial counts, and show who is missing and what they must run."""
+"""`fabric-fl task create --wait`: wait until all organisations have counted their records, and show who has not.
+
+It also shows the command that each of those must run.
+"""
 
 from __future__ import annotations
 

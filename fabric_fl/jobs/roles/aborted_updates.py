@@ -1,4 +1,4 @@
-"""Fetch the updates of aborted rounds for scoring, because members may have copied them in the repeated round."""
+"""Fetch the updates of aborted rounds, so that scoring can detect members that copy them in the repeated round."""
 
 from __future__ import annotations
 

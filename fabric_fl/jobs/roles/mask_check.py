@@ -1,4 +1,7 @@
-"""Self-test of secure aggregation: members mask zeros, and if the sum is not zero, their secrets show who is wrong."""
+"""Test secure aggregation within a group: all members mask zeros, and if the sum is not zero, find who is wrong.
+
+The pairwise secrets that they publish for the test show who it is.
+"""
 
 from __future__ import annotations
 

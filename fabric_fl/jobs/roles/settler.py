@@ -1,4 +1,4 @@
-"""A validator's settlement step: reveal its committed scores, and have committed rounds settled and paid."""
+"""A validator's last step in a round: reveal its scores, and send the transaction that pays the round's rewards."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The file of this organisation's update: move it to the blob store, or find it again to avoid retraining."""
+"""Move an organisation's saved model update to its blob store, or find that file again to avoid retraining."""
 
 from __future__ import annotations
 

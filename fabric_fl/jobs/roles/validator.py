@@ -1,4 +1,4 @@
-"""The validator role: fetch and aggregate the updates, score them, attest the result, and commit it on a quorum.
+"""A validator's steps in a round: aggregate and score the updates, sign the result, and commit it on a quorum.
 
 After a timeout a validator votes, so that a silent organisation cannot block a round. A vote to close excludes what is
 missing or decides a disagreement. A vote to abort has the round repeated.

@@ -1,4 +1,4 @@
-"""An organisation's examples as arrays, checked before they are used."""
+"""`Examples`: an organisation's features, labels and sample weights as validated arrays."""
 
 from __future__ import annotations
 

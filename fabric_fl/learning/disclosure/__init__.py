@@ -1,1 +1,1 @@
-"""Disclosure control: keep two masked tasks from differing in only a few records."""
+"""Prevent differencing attacks: keep two tasks with secure aggregation from differing in only a few records."""

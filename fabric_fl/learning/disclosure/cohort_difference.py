@@ -1,4 +1,4 @@
-"""Compare the cohorts of two analyses, and choose patients to exclude if the cohorts differ in too few."""
+"""Compare the patients of two analyses, and choose some to exclude if so few differ that they could be exposed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Filter the training examples of a masked task, so that comparing it with earlier tasks exposes no single record.
+"""Drop training examples so that comparing a securely aggregated task with earlier ones exposes no single record.
 
 The examples differ from each earlier task's in at least ten, or in none.
 

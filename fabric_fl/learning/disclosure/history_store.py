@@ -1,4 +1,4 @@
-"""Keep, for disclosure checks, keyed hashes of the records that earlier analyses read, and copies of input tables."""
+"""Store keyed hashes of the records that past analyses used, and table copies, to prevent differencing attacks."""
 
 from __future__ import annotations
 

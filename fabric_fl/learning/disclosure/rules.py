@@ -1,4 +1,7 @@
-"""An organisation's own privacy rules for analyses."""
+"""An organisation's privacy limits for analyses: the smallest group size, and the most patients that are unique.
+
+They also say whether copies of its tables are kept.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Load Keras 3, and build a task's model with it."""
+"""Import Keras 3 on demand, and build a Keras model from the architecture that a task stores."""
 
 from __future__ import annotations
 

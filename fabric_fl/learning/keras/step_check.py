@@ -1,4 +1,4 @@
-"""Check that a user's Keras model, loss and optimizer take the same training step as those rebuilt from the task."""
+"""Check that a user's Keras model, loss and optimizer train the same after being rebuilt from a task's settings."""
 
 from __future__ import annotations
 

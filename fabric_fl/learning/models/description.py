@@ -1,4 +1,7 @@
-"""A model as data: architecture as JSON text and weights as tensors. Never code, no pickle, nothing to import."""
+"""Describe a model as pure data, with its architecture as JSON text and its weights as tensors.
+
+A description is never code: it has no pickle, and nothing to import.
+"""
 
 from __future__ import annotations
 

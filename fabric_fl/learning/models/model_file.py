@@ -1,4 +1,4 @@
-"""A committed model as a single file, which predicts without a network.
+"""Save a task's model as one self-contained file, and load that file to predict offline.
 
 The file is a ZIP archive with the task's record as JSON and the weights as safetensors: data, never code.
 """

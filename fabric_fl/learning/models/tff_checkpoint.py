@@ -1,4 +1,4 @@
-"""A committed model as program state on disk: what `tff.program.FileProgramStateManager` loads."""
+"""Save a task's model as a checkpoint that TensorFlow Federated's `FileProgramStateManager` can load."""
 
 from __future__ import annotations
 

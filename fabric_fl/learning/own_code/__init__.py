@@ -1,1 +1,1 @@
-"""Tasks that hold only weights, which each organisation trains with its own code."""
+"""Support for tasks that share only a model's weights, while each organisation trains with its own code."""

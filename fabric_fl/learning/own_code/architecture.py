@@ -1,4 +1,4 @@
-"""Describe the weights of a model that organisations train with their own code: which are frozen, tied or local."""
+"""The JSON description of a user-trained model's weights, which says which are frozen, tied or kept local."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A model that consists of arrays: lists, tuples and dicts of them, also nested, as JAX has them."""
+"""Read and replace the weights of a model that is a nested list, tuple or dict of arrays, such as a JAX pytree."""
 
 from __future__ import annotations
 

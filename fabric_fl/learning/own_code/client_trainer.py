@@ -1,4 +1,7 @@
-"""The trainer that calls a client with the methods of Flower's `NumPyClient`. Flower is not imported."""
+"""A trainer that wraps a user's client object with the interface of Flower's `NumPyClient`.
+
+Flower is not imported.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The trainer that calls `fit(model, job)` and `evaluate(model, data)`."""
+"""A trainer that calls the user's own functions `fit(model, job)` and `evaluate(model, data)`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The weights of a model of Keras 2 or 3, on any backend."""
+"""Read and replace the weights of a user's Keras 2 or Keras 3 model, on any backend."""
 
 from __future__ import annotations
 

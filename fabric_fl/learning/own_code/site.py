@@ -1,4 +1,4 @@
-"""What a trainer for user-written code knows of its organisation: name, local metrics and held-out records."""
+"""`Site`: the organisation's name, metrics log and held-out records, for trainers that call user-written code."""
 
 from __future__ import annotations
 

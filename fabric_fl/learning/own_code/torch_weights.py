@@ -1,4 +1,4 @@
-"""The weights of a `torch.nn.Module`."""
+"""Read and replace the weights of a user's `torch.nn.Module`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The weights of an organisation's own model, in any library: which are sent, and how they are read and replaced."""
+"""The framework-independent interface for reading and replacing a user's model weights, and choosing those sent."""
 
 from __future__ import annotations
 

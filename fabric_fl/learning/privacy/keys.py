@@ -1,4 +1,7 @@
-"""An organisation's secret keys: one for statistics of its records, and one for the digests that it declares."""
+"""Create and load an organisation's secret keys, for hashing its records and for the digests of its data sets.
+
+One key is for statistics of its records, and one for the digests that it declares.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An organisation's local clients, each with its examples."""
+"""Hold an organisation's training data as one or more TensorFlow Federated clients, each with its own examples."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run TFF's executor in a child process that any thread can use, and that ends with this process.
+"""Run TensorFlow Federated's executor in a child process that any thread can use and that ends with its parent.
 
 TFF can start that process too. But then it outlives a killed program, is contacted through the HTTP proxy if one is
 set, and works only from the thread that imported TFF.

@@ -1,4 +1,4 @@
-"""Local training in this process: TFF's loop, compiled once by the TensorFlow that is imported here.
+"""Run TensorFlow Federated's local training loop in the current process, compiled once by TensorFlow.
 
 That is another build than the one within TFF's executor (which uses fused multiply-add), so that `tanh`, `exp`, `log`
 and `rsqrt` differ from its own in the last bits.

@@ -1,4 +1,4 @@
-"""Recurrent layers that carry their state from one batch to the next, and therefore need batches of one size."""
+"""Support for stateful recurrent Keras layers: form ordered batches of one size, and drop the state for scoring."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Training with TensorFlow Federated: an organisation's local clients are TFF clients."""
+"""The trainer that trains and evaluates Keras models on an organisation's data with TensorFlow Federated."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An organisation's own training loop, and what it remembers from one round to the next."""
+"""Run a user's own PyTorch training loop in each round, keeping its state and checking its FedProx/SCAFFOLD term."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An organisation's examples as PyTorch takes them: arrays, or a `Dataset` that may read from disk."""
+"""Turn an organisation's arrays or PyTorch `Dataset` into batches of tensors for training and evaluation."""
 
 from __future__ import annotations
 

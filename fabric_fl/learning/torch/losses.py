@@ -1,4 +1,7 @@
-"""The losses of tasks, as PyTorch computes them: outputs have their classes in the second axis."""
+"""PyTorch implementations of the loss functions that a task can name.
+
+Outputs have their classes in the second axis.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""PyTorch modules in tasks: which of their tensors are sent, and how a task describes them.
+"""Describe a PyTorch module for a task, rebuild it from that description, and select the tensors that are shared.
 
 The trained parameters are sent, then `running_mean` and `running_var` of each trained normalisation layer. All other
 tensors stay local, and each organisation checks that they equal the creator's.

@@ -1,4 +1,4 @@
-"""The architecture of the kind `torch`, as JSON: how each organisation gets the same PyTorch module.
+"""The JSON description of a task's PyTorch module, and the check that each organisation's module matches it.
 
 A task names a factory, which is code in some package. It is imported only if the organisation has allowed exactly that
 name: permissions never come from a task. Alternatively, the organisation provides its own module. Either way, the

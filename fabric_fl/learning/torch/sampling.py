@@ -1,4 +1,7 @@
-"""Which examples a `DataLoader` uses. Its sampler may separate training from validation, or favour rare classes."""
+"""Find which examples a `DataLoader`'s sampler draws and how often, and build a similar loader for a subset.
+
+A sampler may separate training from validation, or favour rare classes.
+"""
 
 from __future__ import annotations
 

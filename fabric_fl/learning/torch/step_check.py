@@ -1,4 +1,4 @@
-"""Check that a user's PyTorch module, loss and optimizer take the same training step as the task's rebuilt ones."""
+"""Check that a user's PyTorch module, loss and optimizer train the same after being rebuilt from task settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Parse a block for the mirror: the contract's valid calls, their signers and their writes."""
+"""Extract a block's valid chaincode calls, with their signers and writes, for the local SQLite copy of the ledger."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A job's ledger client that reads task status from the local mirror instead of querying the peer each time.
+"""A ledger client that reads a task's status from the local SQLite copy instead of querying the peer each time.
 
 The mirror holds the blocks of the organisation's own peer, so it needs no further trust. It is used only if it has
 every block that the job knows of. Otherwise the peer is queried, as it is for every other call.

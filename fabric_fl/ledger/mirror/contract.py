@@ -1,4 +1,4 @@
-"""Run the contract on the SQLite mirror, to answer queries and to try a call before it is submitted."""
+"""Run the chaincode on the local SQLite copy of the ledger, to answer queries and to dry-run transactions."""
 
 from __future__ import annotations
 

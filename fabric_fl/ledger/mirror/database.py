@@ -1,4 +1,4 @@
-"""The mirror's SQLite database: the contract's current records, the calls that wrote them, and their metrics.
+"""The SQLite database that mirrors the ledger: current records, the calls that wrote them, and model metrics.
 
 Several processes may write to one file. Each block is applied in one transaction, and only if the mirror ends at the
 block before it.

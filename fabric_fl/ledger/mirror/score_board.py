@@ -1,4 +1,4 @@
-"""Compute a task's score board from the local ledger copy, caching the decoded records between queries.
+"""Compute the table of organisations' contribution scores in a task from the local ledger copy, with caching.
 
 The contract's own function makes the board. Only the decoding of records is cached, and a cached record is used only
 while the copy has the same bytes. So the board is also correct after the copy was rebuilt, or for another ledger.

@@ -1,4 +1,4 @@
-"""Check the free space on the disks that a network writes to."""
+"""Find disks of a network that are nearly full, and blob stores that fill a disk because they never delete."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Check that Fabric's programs are installed and belong to one release."""
+"""Check that Fabric's programs, or Docker if it is used, are installed, and that Fabric's versions match."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The public certificates and genesis block that organisations exchange to set up a channel across machines.
+"""Pack and unpack the public certificates and genesis block that machines exchange to set up a shared channel.
 
 An organisation's *part* holds its root certificate and its orderers' TLS certificates, which go into the channel's
 configuration. The first organisation's bundle also holds the genesis block. It is not taken on trust: every other

@@ -1,4 +1,7 @@
-"""Write each organisation's profile folder (its connection profile) for a Fabric network, as devnet does."""
+"""Write each organisation's client folder for a Fabric network, with its connection profile.
+
+Devnet writes the same folders.
+"""
 
 from __future__ import annotations
 

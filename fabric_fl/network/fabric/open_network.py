@@ -1,4 +1,4 @@
-"""Open an existing Fabric network: load its plan and topology, and locate Fabric's programs."""
+"""Load the saved settings and node addresses of an existing Fabric network, and locate Fabric's programs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Exchange bootstrap bundles with other machines: `fabric-fl network share` and `network import`."""
+"""`fabric-fl network share` and `import`: exchange certificates and the genesis block with other machines."""
 
 from __future__ import annotations
 

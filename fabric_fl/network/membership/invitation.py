@@ -1,4 +1,4 @@
-"""The two files by which an organisation joins: a member's invitation, and the newcomer's request.
+"""The formats of the invitation file and the join request file, and the six words that verify their exchange.
 
 The request holds the invitation's digest. Both sides compare six words that scrypt derives from the request, and these
 match only if they have the same invitation and the same request. An attacker who changes a file in transit would have

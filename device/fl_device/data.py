@@ -43,7 +43,7 @@ class OwnData:
         """Return the number of examples in the device's data file; 0 for a table while no task says how to read it.
 
         Raises:
-            DeviceError: They do not fit.
+            DeviceError: The data file cannot be read, or does not fit the task.
         """
         if task is None and self._path.suffix != ".npz":
             return 0
@@ -53,7 +53,7 @@ class OwnData:
         """Return the device's CSV table, parsed with the task's column descriptions.
 
         Raises:
-            DeviceError: They do not fit.
+            DeviceError: The data file cannot be read, or does not fit the task.
         """
         columns = task.get("columns")
         if self._path.suffix == ".npz" or columns is None:
@@ -72,7 +72,7 @@ class OwnData:
         """Return the device's features `[n, …]` and labels, checked against the task if one is given.
 
         Raises:
-            DeviceError: They do not fit.
+            DeviceError: The data file cannot be read, or does not fit the task.
         """
         if self._path.suffix == ".npz":
             if self._has_changed(None) or self._examples is None:

@@ -206,7 +206,7 @@ def _parse_table(path: Path, text: str, columns: list[dict[str, Any]]) -> _Parse
 
 
 def _line_has_separator(text: str, number: int) -> bool:
-    """Return whether a line of a text table contains a separator other than whitespace, such as a comma."""
+    """Return whether a line of a text table contains a comma, a semicolon, a tab or a vertical bar."""
     line = next(islice(StringIO(text, newline=""), number, None), "")
     return any(separator in line for separator in _SEPARATORS)
 
@@ -327,7 +327,7 @@ def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: s
 
 
 def _parse_number_column(column: dict[str, Any], cells: list[str], unit: Any, mark: str) -> Float64:
-    """Parse cells as numbers, scaled by 10^decimals of the column and rounded; NaN for a missing value."""
+    """Parse cells as numbers, scaled by 10^decimals and rounded; NaN if missing, infinity if not a number."""
     known: dict[str, float] = {}
     steps = np.empty(len(cells))
     for index, cell in enumerate(cells):
@@ -375,7 +375,7 @@ def _is_in_range(column: dict[str, Any], steps: int) -> bool:
 
 
 def _parse_category_column(column: dict[str, Any], cells: list[str]) -> Float64:
-    """Return the numeric code of each cell's category, with NaN for a missing value."""
+    """Return the numeric code of each cell's category; NaN if it is missing, infinity if it is unknown."""
     known: dict[str, float] = {}
     codes = np.empty(len(cells))
     for index, cell in enumerate(cells):

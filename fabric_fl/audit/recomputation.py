@@ -216,7 +216,7 @@ class RoundStart:
 
     @classmethod
     def committed_by(cls, task_inputs: TaskInputs, record: Model) -> Self:
-        """Return the ledger's committed model as the next round's starting point, if its round is not recomputed."""
+        """Return the starting point for the next round from a committed model that the audit has not recomputed."""
         return cls(record.digest, _committed_files(task_inputs, record))
 
     def of(self, base: str) -> Files | Finding:

@@ -165,7 +165,7 @@ class DeviceTrainer:
     def _reuse_mean(self) -> bool:
         """Reuse the mean update that devices computed for identical work in another task; return whether it did.
 
-        The mean is reused if too few devices have changed since.
+        It is reused if fewer devices than the minimum for a round have joined, left or changed their weight since.
         """
         ready = self._collector.register.ready()
         for other in sorted(self._folder.glob(f"*/{self._path.name}")):
@@ -195,7 +195,7 @@ class DeviceTrainer:
         )
 
     def _save_mean(self, ended: Round) -> None:
-        """Save the mean of the devices' updates in a finished round to a file, and delete those of older rounds."""
+        """Save the mean of the devices' updates in a finished round to a file, and keep only the two newest means."""
         mean = ended.sums.mean()
         mean *= 2.0**-F
         content = np.concatenate([[sum(ended.shares.values())], mean]).astype("<f8", copy=False)

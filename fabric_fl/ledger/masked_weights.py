@@ -59,7 +59,7 @@ class MaskedTasks:
         self._models: dict[str, frozenset[str]] = {}
 
     def without(self, ended: str) -> Self:
-        """Return a copy of these masked tasks that omits one which will end before its first round reveals a sum."""
+        """Return a copy of these masked tasks without the task `ended`, which ends before it has revealed any sum."""
         return type(self)(self._ledger, (task for task in self.tasks if task.id != ended))
 
     def exposed(self, task: Task, *, use_weights: bool = True) -> tuple[ExposedUpdate, ...]:

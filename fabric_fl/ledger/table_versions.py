@@ -53,7 +53,7 @@ class TableVersions:
         return tuple(left)
 
     def readable(self, three: Collection[str], tasks: Sequence[Task]) -> bool:
-        """Return whether any two of three organisations, colluding, can isolate the third's data from masked sums.
+        """Return whether some pair among three organisations, colluding, can isolate the third's data from masked sums.
 
         Each version of an organisation's table counts as separate data.
         """

@@ -95,7 +95,7 @@ class Consortium:
 
     @classmethod
     def default(cls, organisations: int = 3) -> Self:
-        """Return the default consortium: Org1MSP, Org2MSP, … on localhost, 10 ports apart from Fabric's usual 7050."""
+        """Return the default consortium: Org1MSP, Org2MSP, … on localhost, with peers at ports 7051, 7061, etc."""
         return cls(
             organisations=tuple(
                 Organisation(

@@ -45,7 +45,7 @@ def find_marked(variable: str, value: str) -> list[int]:
 
 
 def end_marked(variable: str, value: str, grace_s: float) -> None:
-    """Stop all processes that have this environment variable: SIGTERM first, then SIGKILL after `grace_s`."""
+    """Stop all processes whose environment sets `variable` to `value`: SIGTERM, then SIGKILL after `grace_s`."""
     signalled = find_marked(variable, value)
     _send_signal(signalled, signal.SIGTERM)
 

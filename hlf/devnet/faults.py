@@ -131,7 +131,7 @@ class Faults:
         """Count an organisation's endorsement, and raise an error if it is the one that was scheduled to fail.
 
         Raises:
-            ChaincodeError: This one is to fail.
+            ChaincodeError: This endorsement was scheduled to fail.
         """
         if msp_id in self._failing:
             remaining = [nth - 1 for nth in self._failing[msp_id]]

@@ -167,7 +167,7 @@ class UnpackedTransaction:
         """The chaincode name and arguments that the transaction called. They are parsed only on request.
 
         Raises:
-            MalformedMessage: It cannot be parsed.
+            MalformedMessage: The proposal's payload cannot be parsed.
         """
         payload = unmarshal(proposal_pb2.ChaincodeProposalPayload, self.action_payload.chaincode_proposal_payload)
         return unmarshal(chaincode_pb2.ChaincodeInvocationSpec, payload.input).chaincode_spec

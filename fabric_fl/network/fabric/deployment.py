@@ -141,7 +141,10 @@ class Deployment:
         return any(answer["approvals"].get(msp_id) for msp_id in unknown)
 
     def _is_upgrade_under_way(self, peer: Peer, definition: Sequence[str | Path]) -> bool:
-        """Return whether an organisation on another machine has already approved the next chaincode definition."""
+        """Return whether any organisation has approved the next chaincode definition, or it has just been committed.
+
+        The result is always False if all organisations run on this machine.
+        """
 
         def ask() -> str:
             try:

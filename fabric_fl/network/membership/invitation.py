@@ -94,10 +94,10 @@ class Invitation:
 
     @classmethod
     def from_bytes(cls, content: bytes) -> Self:
-        """Parse an invitation file, and verify the inviting member's signature.
+        """Parse an invitation file, and verify its signature against the certificate that the file itself contains.
 
         Raises:
-            InvitationError: It is another file, or was changed.
+            InvitationError: The file is not an invitation, or was changed.
         """
         record = _parse_invitation_or_request(content, _INVITATION)
         try:
@@ -175,7 +175,7 @@ class Request:
         """Parse a request. Its entry is validated later, when it is added to the consortium.
 
         Raises:
-            InvitationError: It is another file, or was changed.
+            InvitationError: The file is not an invitation, or was changed.
         """
         record = _parse_invitation_or_request(content.encode() if isinstance(content, str) else content, _REQUEST)
         try:
@@ -231,7 +231,7 @@ def _parse_invitation_or_request(content: bytes, kind: str) -> dict[str, Any]:
     """Parse the JSON of an invitation or a join request, check its kind and schema, and return its fields.
 
     Raises:
-        InvitationError: It is none, or the other one.
+        InvitationError: The file is malformed, is not of this kind, or has another schema version.
     """
     try:
         record = json.loads(content)

@@ -110,7 +110,10 @@ class FabricCA:
                 listener(crl)
 
     def crl(self, chosen: Iterable[IssuedCertificate] | None = None) -> x509.CertificateRevocationList:
-        """Return a signed revocation list of all revoked member certificates, or only of those in `chosen`."""
+        """Return a signed revocation list of all revoked certificates, or only of those in `chosen`.
+
+        TLS certificates are left out, because another root issues them.
+        """
         ours = authority_key_hex_of(self.authority)
         if chosen is None:
             chosen = self.registry.certificates([("revoked > ?", 0)])

@@ -1,1 +1,4 @@
-"""A whole job on Fashion-MNIST, with fabric-fl and with other frameworks: `python -m bench.fashion`."""
+"""Benchmark a complete federated training on Fashion-MNIST, with fabric-fl and with other frameworks.
+
+Run it with `python -m bench.fashion`.
+"""

@@ -1,4 +1,4 @@
-"""`python -m bench.fashion`: do the runs that are not saved yet, and write their tables and pictures."""
+"""`python -m bench.fashion`: run the Fashion-MNIST benchmarks that have no saved result; write tables and plots."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The limit of any framework: the job's training steps and nothing else, on all cores.
+"""Time the bare training steps on all cores, as a lower bound on the time that any framework needs.
 
 Each core has a process with one thread, which needs less processor time than any sharing of a step among threads.
 Its steps run in one compiled loop. Imports, reading the images and compiling are not timed.

@@ -1,4 +1,4 @@
-"""Fashion-MNIST, two ways to divide it among organisations, and the network that they train.
+"""Load Fashion-MNIST, divide it among organisations (Dirichlet or two classes each), and define the network.
 
 The images are those of Debian's package dataset-fashion-mnist (Zalando, MIT licence). This module imports nothing from
 fabric-fl, so that other frameworks can load it in their own environments.

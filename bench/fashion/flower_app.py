@@ -1,4 +1,6 @@
-"""The job in Flower's simulation. It runs in an environment with `flwr[simulation]` and TensorFlow.
+"""Run the Fashion-MNIST benchmark's federated training in Flower's simulation, as a baseline.
+
+It runs in an environment with `flwr[simulation]` and TensorFlow.
 
 Flower gets what a careful user would give it: one Ray actor with one thread for each core, actors that keep their
 images and their compiled model, and a server that loads neither the images nor TensorFlow.

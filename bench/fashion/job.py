@@ -1,4 +1,4 @@
-"""The child process that does one run, which the variable FASHION_RUN describes.
+"""The child process that trains one Fashion-MNIST benchmark run, configured by the variable FASHION_RUN.
 
 It writes two lines of JSON: one as soon as it has the last model, which ends the measurement, and one with each
 model's accuracy on the test images. Each framework is imported only by the run that uses it.

@@ -1,4 +1,7 @@
-"""Training with Keras's own `fit`, which Flower's clients, own code in fabric-fl and pooled training all use."""
+"""Train and evaluate with Keras's `fit` and `evaluate`, so that the benchmarked frameworks share this code.
+
+Flower's clients, own code in fabric-fl and pooled training all use it.
+"""
 
 from __future__ import annotations
 

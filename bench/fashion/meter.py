@@ -1,4 +1,4 @@
-"""Do a run in a child process, and measure the time and the memory of all its processes."""
+"""Start one benchmark run in a child process, and measure the time and the memory of all its processes."""
 
 from __future__ import annotations
 

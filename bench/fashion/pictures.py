@@ -1,4 +1,4 @@
-"""The two pictures: frameworks side by side, and the convergence of algorithms."""
+"""Plot the Fashion-MNIST benchmark's results: the comparison of frameworks, and the convergence of algorithms."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Store the runs, and write their tables and pictures into the manual."""
+"""Save the Fashion-MNIST benchmark's results, and write their tables and plots into the manual."""
 
 from __future__ import annotations
 

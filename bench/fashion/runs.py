@@ -1,4 +1,4 @@
-"""The runs of the two series: the comparison of frameworks, and the convergence of algorithms."""
+"""Define the settings of each Fashion-MNIST benchmark run, for comparing frameworks and comparing algorithms."""
 
 from __future__ import annotations
 

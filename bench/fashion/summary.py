@@ -1,4 +1,7 @@
-"""The tables and sentences about saved runs, in Markdown. Each is empty until its runs are saved."""
+"""Summarise the saved Fashion-MNIST benchmark results as Markdown tables and sentences.
+
+Each is empty until its runs are saved.
+"""
 
 from __future__ import annotations
 

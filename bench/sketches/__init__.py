@@ -1,1 +1,1 @@
-"""Measure what sketches of masked updates pay and what they reveal, beside plain and masked tasks."""
+"""Experiment: can masked updates be scored and paid from random projections (sketches), and what do those leak?"""

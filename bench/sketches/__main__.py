@@ -1,4 +1,7 @@
-"""`python -m bench.sketches` prints what sketches of masked updates reveal and pay on Fashion-MNIST."""
+"""`python -m bench.sketches`: print the leakage and the payments if updates are scored from random projections.
+
+The projections (sketches) are those of masked updates, and the data are Fashion-MNIST.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Scores of the rule `merit` for single members of a masked group, estimated from the sketches of their updates.
+"""Estimate each member's contribution score from a random projection (sketch) of its masked update.
+
+The scores are those of the rule `merit`.
 
 A scorer knows b vectors in full, the rows of B: this round's mean update, the last one, and the model. Of a member's
 update u it knows only the sketch R u. It fits R u = c (R B) + r by least squares, and estimates the product with any

@@ -1,4 +1,4 @@
-"""Keras networks for Fashion-MNIST as functions of flat weights, on one thread."""
+"""Keras networks for Fashion-MNIST, evaluated on one thread as functions of a flat vector of weights."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What one member of a run can learn about the others from their sketches.
+"""Simulate a curious member that reconstructs the others' updates from their random projections (sketches).
 
 A member's *difference* is its update minus the mean update. The partner knows R times each difference, and has examples
 of what differences look like. It takes the most likely difference under a Gaussian prior: half of the prior's variance

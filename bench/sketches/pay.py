@@ -1,4 +1,7 @@
-"""What a run pays under the rule `merit` if its updates are plain, masked or sketched; the contract settles it."""
+"""Compute members' payments if their updates are visible, masked, or known only by random projections (sketches).
+
+The scoring rule is `merit`, and the contract's code settles the rounds.
+"""
 
 from __future__ import annotations
 

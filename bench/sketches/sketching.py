@@ -1,4 +1,4 @@
-"""Sketches: k random signed sums of a vector.
+"""Compute a vector's count sketch: a random projection to k sums of its elements, with random signs.
 
 The matrix R has one entry of +1 or -1 for each weight. Weight t takes the t-th little-endian uint16 of the seed's
 AES-256-CTR keystream, modulo 2k, as c. It is added to sum c if c < k, and else subtracted from sum c - k. R is linear,

@@ -1,4 +1,4 @@
-"""Train a network by federated averaging and keep every update, so that all kinds of task are measured on the same."""
+"""Train a network by federated averaging and keep every update, so that scoring methods can be compared on them."""
 
 from __future__ import annotations
 

@@ -270,7 +270,7 @@ def _row_hashes(rows: RowBlock, count: int) -> Indices:
 
 
 def _has_repeated_run(firsts: Indices, is_repeated: Mask) -> bool:
-    """Return whether at least `_MIN_RUN` consecutive rows repeat a run of earlier rows in the same order."""
+    """Return whether a run of earlier rows is repeated in order, for at least `_MIN_RUN` rows after its first."""
     follows = np.r_[False, is_repeated[1:] & (np.diff(firsts) == 1), False]
     edges = np.flatnonzero(np.diff(follows))
     return bool((edges[1::2] - edges[::2]).max(initial=0) >= _MIN_RUN)

@@ -76,7 +76,7 @@ class Identity:
         """The parsed certificate.
 
         Raises:
-            InvalidIdentity: It is not a certificate in PEM.
+            InvalidIdentity: The identity does not hold a certificate in PEM.
         """
         try:
             certificate = x509.load_pem_x509_certificate(self.certificate_pem)
@@ -108,7 +108,7 @@ class Identity:
         """The certificate's public key, which must be ECDSA if this program is to sign with the identity.
 
         Raises:
-            InvalidIdentity: It is not ECDSA.
+            InvalidIdentity: The key is not an ECDSA key.
         """
         if not isinstance(self.public_key, ec.EllipticCurvePublicKey):
             raise InvalidIdentity("the certificate's public key is not ECDSA, the only kind that signs here")
@@ -141,7 +141,7 @@ class Identity:
         """The attributes that a Fabric CA wrote into the certificate, by name. Empty if there are none.
 
         Raises:
-            InvalidIdentity: The extension is there but malformed.
+            InvalidIdentity: The certificate's attribute extension is malformed.
         """
         try:
             extension = self.certificate.extensions.get_extension_for_oid(ATTRIBUTES_OID).value
@@ -247,7 +247,8 @@ class SigningIdentity:
             password: The key's password, if it is encrypted.
 
         Raises:
-            InvalidIdentity: One of them cannot be read, or the key is not the certificate's. No message quotes them.
+            InvalidIdentity: The certificate or the key cannot be read, or the key is not the certificate's. The error
+                message quotes neither.
         """
         identity = Identity(msp_id, _load_pem(certificate, "certificate"))
         public_key = identity.ecdsa_key

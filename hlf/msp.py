@@ -197,7 +197,7 @@ class MSPManager:
         """Parse a serialized identity, using a cache, and validate it against its organisation's MSP.
 
         Raises:
-            InvalidIdentity: It is malformed, or no MSP of the channel vouches for it (any more).
+            InvalidIdentity: The identity is malformed, or no MSP of the channel accepts it.
         """
         with self._lock:
             identity = self._cache.get(data)

@@ -131,7 +131,7 @@ class ParticipantFile:
         """Read and validate an organisation's `participant.json`.
 
         Raises:
-            ProfileError: It is missing, malformed, or of a schema that this version does not know.
+            ProfileError: The file is missing, malformed, or of a schema that this version does not know.
         """
         file = Path(path)
         fields = load_json(file, ProfileError).mapping(
@@ -253,7 +253,7 @@ class ConnectionProfile:
         """The peer through which the organisation's clients reach the network.
 
         Raises:
-            ProfileError: The organisation has none, or none that can be read.
+            ProfileError: The profile has no readable entry for a peer of the organisation.
         """
         if not self.peers:
             raise self._no_entry_error("peers", f"the organisation {self.msp_id} has no peer")
@@ -264,7 +264,7 @@ class ConnectionProfile:
         """The URL and TLS settings of the organisation's first certificate authority in the profile.
 
         Raises:
-            ProfileError: The profile names none, or none that can be read.
+            ProfileError: The profile has no readable entry for a CA of the organisation.
         """
         if not self.authorities:
             raise self._no_entry_error(
@@ -277,7 +277,7 @@ class ConnectionProfile:
         """The signing identity of the organisation's client, loaded from the `msp` folder beside the profile.
 
         Raises:
-            ProfileError: There is none, or it lacks its key.
+            ProfileError: The folder lacks the client's certificate or private key.
         """
         return self._read_identity("msp")
 
@@ -286,7 +286,7 @@ class ConnectionProfile:
         """The signing identity of the organisation's administrator, loaded from `admin/msp` beside the profile.
 
         Raises:
-            ProfileError: There is none, or it lacks its key.
+            ProfileError: The folder lacks the administrator's certificate or private key.
         """
         return self._read_identity("admin/msp")
 
@@ -295,7 +295,7 @@ class ConnectionProfile:
         """The settings from ``participant.json`` beside the profile.
 
         Raises:
-            ProfileError: It is missing or malformed, or is another organisation's.
+            ProfileError: The file is missing or malformed, or is another organisation's.
         """
         participant = ParticipantFile.load(self.folder / "participant.json")
         if participant.msp_id != self.msp_id:

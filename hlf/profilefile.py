@@ -102,7 +102,7 @@ class Section:
 
         Args:
             key: The field's name. If the field is absent, None is returned.
-            kind: What the PEM must hold: CERTIFICATE, or PRIVATE KEY of any format. No message quotes it.
+            kind: What the PEM must hold: CERTIFICATE, or PRIVATE KEY of any format. No error message quotes the PEM.
         """
         if not self.has(key):
             return None

@@ -47,6 +47,7 @@ def shared_networks(kind: type[N]) -> Iterator[Callable[..., N]]:
         stack.enter_context(sigterm_interrupts())
 
         def start(**arguments: Any) -> N:
+            """Return the test network with these arguments, which is started at the first request and then shared."""
             key = repr(sorted(arguments.items()))
             if key not in networks:
                 network = kind(**arguments)
@@ -66,10 +67,12 @@ def sigterm_interrupts() -> Iterator[None]:
         return
 
     def interrupt(*_: object) -> NoReturn:
+        """Handle SIGTERM by raising `KeyboardInterrupt`, and ignore any further SIGTERM."""
         signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a second SIGTERM must not interrupt the clean-up
         raise KeyboardInterrupt
 
     def wake() -> None:
+        """Forward each SIGTERM to the main thread, in case another thread received the signal."""
         # The signal may be delivered to a gRPC thread, which would not wake a blocked main thread.
         while number := receiver.recv(1):
             if number[0] == signal.SIGTERM and main.ident is not None:

@@ -76,7 +76,7 @@ def to_fabric(signature: bytes, curve: ec.EllipticCurve) -> bytes:
     Such signers do not normalise S, and many (PKCS#11, JOSE) return R and S concatenated instead of DER.
 
     Raises:
-        ValueError: It is not an ECDSA signature, or the curve is not one that Fabric's certificates use.
+        ValueError: The input is not an ECDSA signature, or the curve is not one that Fabric's certificates use.
     """
     length = (curve.key_size + 7) // 8
     try:

@@ -76,7 +76,7 @@ class Device:
         data: The device's local examples.
 
     Attributes:
-        sent: How many of its updates were counted.
+        sent: The number of this device's updates that the service has counted.
     """
 
     def __init__(self, identity: Identity, data: OwnData) -> None:
@@ -125,7 +125,8 @@ class Device:
         """Ask the service for work once, and do any that it assigns; return the seconds until the next poll.
 
         Raises:
-            DeviceError: Data or model do not fit, or the device is not known any more.
+            DeviceError: The device's data or the model do not match the task, or the service no longer knows the
+                device.
             Busy: The service has too much to do.
             OSError: The service does not answer, or the connection broke.
         """

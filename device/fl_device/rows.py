@@ -18,8 +18,8 @@ def classify_row(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | 
     """Classify a mostly blank table row as `EMPTY`, `HEADERS` or `NOTES`; None if it may be a record or a total.
 
     Args:
-        words: The row's cells, normalised by `heading`, so a line of dashes is empty.
-        above: The header in the same form, and the row of units if there is one.
+        words: The row's cells, reduced by `heading` to words and unit signs, so that a line of dashes is empty.
+        above: The table's header row and its row of units, if any, with their cells reduced in the same way.
     """
     filled = sum(map(bool, words))
     if not filled:
@@ -34,7 +34,7 @@ class RecordShape:
 
     Args:
         header: The row with the columns' names.
-        records: The first rows below it, as they were split.
+        records: The first rows below the header, split into cells but neither padded nor cut.
     """
 
     def __init__(self, header: Sequence[object], records: Sequence[Sequence[object]]) -> None:
@@ -69,7 +69,8 @@ class RecordShape:
     def odd_widths(self, counts: Mapping[int, int]) -> tuple[list[int], list[int]]:
         """Return the row widths (in cells) that suggest an extra separator, and those that suggest a missing one.
 
-        Programs may end every row with a separator, or omit the empty cells at the end of every row. Neither is odd.
+        Programs may end every row with a separator, or omit the empty cells at the end of every row. The widths that
+        result from these two habits are not returned.
 
         Args:
             counts: For each number of cells, how many records have it.

@@ -52,7 +52,8 @@ class Table:
         note: A warning about the file's encoding or its rows; None if there is none.
 
     Raises:
-        DeviceError: The file does not fit the columns. The message gives the position, and quotes no value.
+        DeviceError: The file's content does not match the column descriptions. The message gives the position, and
+            quotes no value.
     """
 
     def __init__(
@@ -142,10 +143,10 @@ class _ParsedTable(NamedTuple):
     Attributes:
         rows: The rows below the header, padded or cut to its width.
         first: The number of the first of these rows, counted from 1 as in a spreadsheet.
-        places: For each column its position and unit.
+        places: The position in a row, and the unit, of each column that the task needs.
         above: The header, and the row of units where there is one.
         widths: How many cells each row has in the file.
-        shape: What its records look like.
+        shape: The usual number of cells in a record, and which cells hold numbers or dates.
     """
 
     rows: list[list[str]]

@@ -93,7 +93,7 @@ def encoding_of(path: Path, known: str = "") -> Encoding | None:
         known: A text with words that the file may contain, such as the schema.
 
     Raises:
-        OSError: It cannot be read.
+        OSError: The file cannot be read.
     """
     with path.open("rb") as file:
         start = file.read(4)

@@ -52,14 +52,15 @@ def begins_totals(word: str) -> bool:
 class Totals:
     """Find the rows of totals in a table, one chunk of rows at a time.
 
-    Such a row has a label that no record has as a value. If its numbers are plausible, it has nothing in the other
-    columns of text, and the label is a usual one or the value above it with a word such as "Average". If half of it is
-    empty or does not fit, any text that begins with a word for totals can be its label.
+    A row of totals has a label, such as "Total", that no record has as a value. A row with plausible numbers counts
+    only if its other text columns are empty, and its label is either a common label for totals or the text of the cell
+    above plus a word such as "Average". In a row with half of its cells empty or invalid, the label may be any text
+    that begins with a word for totals.
 
     Args:
         records: The first rows below the header, all of one width.
-        is_number: Whether a folded word is a number.
-        values: Words that the schema names as levels, as `heading` writes them.
+        is_number: Returns whether a cell's normalised text is a number.
+        values: The category levels in the task's data schema, normalised by `heading`.
     """
 
     def __init__(self, records: Sequence[Row], is_number: Callable[[str], bool], values: Collection[str] = ()) -> None:
@@ -82,8 +83,8 @@ class Totals:
         Args:
             rows: The next rows of the table.
             count: The number of these rows.
-            sparse: By index, the rows of which half is empty or does not fit, as `heading` writes their cells.
-            later: Returns the rows after these.
+            sparse: The rows with half of their cells empty or invalid, by index; `heading` has normalised the cells.
+            later: Returns the table's rows that follow this chunk.
         """
         totals = self._totals_by_label_alone(rows, count, later)
         totals |= self._totals_among_sparse_rows(rows, count, sparse, totals, later)
@@ -198,7 +199,8 @@ class Totals:
 def _is_total_a_data_value(word: str, cells: Sequence[object], indices: Sequence[int], is_text: bool) -> bool:
     """Return whether "total" or "subtotal" is a data value (as in "total resection"), not a summary row's label.
 
-    It then occurs twice in succession, or the text above it comes again below it.
+    The word is a data value if it occurs in two successive rows. In a text column, "subtotal" is also a data value if
+    the text of the cell above it occurs again further down.
     """
     if word not in ("total", "subtotal"):
         return False

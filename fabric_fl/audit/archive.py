@@ -50,7 +50,7 @@ class Member:
 
 @dataclass(frozen=True)
 class Archive:
-    """An archive that was read.
+    """The manifest and files of an audit export's tar archive, as found when the archive was read.
 
     Attributes:
         about: The manifest without its list of files.

@@ -96,7 +96,7 @@ class Chain:
         """Validate and commit the next block, and return the findings about it.
 
         Raises:
-            ChainBroken: It is not the next block, or cannot be read.
+            ChainBroken: The block does not follow the previous one, or cannot be parsed.
         """
         where = f"block {number}"
         try:
@@ -230,7 +230,8 @@ class Chain:
     ) -> Iterator[Finding]:
         """Check that every signer's certificate was valid at the transaction's own timestamp.
 
-        Endorsers whose identity is not valid are skipped, as peers do: the others satisfied the policy.
+        Endorsers whose identity is not valid are skipped, as peers skip them: the remaining endorsers have already
+        satisfied the endorsement policy.
         """
         creator = self._signatures.deserialize(envelope.signature_header.creator)
         yield from _check_certificate_period(creator, moment, "the creator", place)

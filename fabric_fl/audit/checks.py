@@ -27,7 +27,8 @@ class RoundRecords:
         before: The previous round; None for the first.
         refused: Error code by organisation, for the rejected updates of the previous model.
         scored: The round's settlement, if there is one.
-        cumulative_scores: Contributions according to the earlier settlements. Checking the round adds its own.
+        cumulative_scores: The trainers' contribution scores, summed over the earlier rounds' settlements. Checking this
+            round adds this round's scores.
     """
 
     task: Task
@@ -96,7 +97,8 @@ def check_selection(
 ) -> Iterator[Finding]:
     """Yield a finding for each way in which a round's choice of trainers departs from the selection rule.
 
-    The rule takes the first k eligible trainers, in an order that follows from the base model.
+    The rule takes as many eligible trainers as the task asks for, in an order that is derived from the model on which
+    the round builds.
 
     Args:
         task: The task.
@@ -229,7 +231,8 @@ def _check_scores(records: RoundRecords, openings: Mapping[str, Opening]) -> Ite
 def _check_scorers(records: RoundRecords, held: Settlement, context: RoundContext) -> Iterator[Finding]:
     """Yield a finding for each validator whose committed scores a settlement ignored without being allowed to.
 
-    Only a quorum of votes or a cancellation allows that.
+    A round may be settled without a validator's scores only after a quorum has voted to settle it, or after the task
+    was cancelled.
     """
     for attestation, _ in records.attested:
         organisation = attestation.organisation
@@ -316,7 +319,7 @@ def check_missed(
         updates: The round's updates.
         attested: The round's attestations.
         context: Source of the votes to abort.
-        ends: Whether the task ended with this round. If that caused the abort, no trainer is blamed.
+        ends: Whether the task ended with this round. If the task's end caused the abort, no trainer is blamed.
     """
     expected = _missed_trainers(round_, updates, attested)
     if ends and not round_.missed:

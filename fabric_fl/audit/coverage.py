@@ -30,7 +30,8 @@ class UncheckedRound:
     Attributes:
         committed: Digest of the model on the ledger.
         why: What the export lacks.
-        dissents: Attestations of another result. The export does not show which result is correct.
+        dissents: Attestations whose result differs from the committed one. The export does not show which of the
+            results is correct.
     """
 
     number: int
@@ -53,8 +54,8 @@ class Recomputed:
 def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], directory: Path) -> Recomputed:
     """Recompute the rounds of the task in an audit export, and list those that cannot be checked.
 
-    An exporter can claim that a round's updates are withheld. Such a round is recomputed if that can be done, and
-    otherwise counts as unchecked, never as right.
+    The export's manifest can claim that a round's updates were left out. Such a round is still recomputed if its inputs
+    are available. Otherwise it is listed as unchecked, never as correct.
 
     Args:
         ledger: The ledger rebuilt from the export's blocks.

@@ -27,8 +27,8 @@ def dissents(
 ) -> Iterator[Finding]:
     """Yield a finding of the kind `dissent` for each attestation that differs from the auditor's recomputation.
 
-    If that cannot be determined, the finding is of the kind `undecided`. Attestations in the quorum of a committed
-    result are skipped, because they are checked with that result.
+    An attestation that cannot be checked gives a finding of the kind `undecided`. The attestations that formed the
+    quorum for the committed model are skipped, because the check of that model covers them.
 
     Args:
         round_: The round.

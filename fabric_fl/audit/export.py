@@ -33,11 +33,12 @@ ABOUT = {
 
 @dataclass(frozen=True)
 class Exported:
-    """What an export holds.
+    """A summary of a written audit export: its numbers of blocks and blobs, and what was left out.
 
     Attributes:
         missing: Digests of blobs that no store had any more.
-        withheld: Numbers of the committed rounds whose updates its exporter does not validate.
+        withheld: Numbers of the committed rounds whose updates were left out, because the exporting organisation is not
+            one of their validators.
         without: Reason why the export has no blobs; empty if it has them.
     """
 

@@ -100,8 +100,8 @@ class _BlobCollector:
     def state(self, number: int, digest: str | None) -> None:
         """Fetch the server optimiser's state file of a committed model for the export, or note that it is missing.
 
-        A committed model may be malformed. If the initial model is malformed too, no round can be recomputed, so the
-        state is not needed.
+        Nothing is fetched or noted if this model or the task's initial model is malformed. Without a valid initial
+        model no round can be recomputed, so the state is not needed.
         """
         if digest is None:
             return

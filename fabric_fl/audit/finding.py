@@ -10,9 +10,9 @@ class Finding:
     """A recorded fact that failed an audit check.
 
     Attributes:
-        what: The part that it concerns, such as ``model``, ``proof``, ``chain`` or ``file``.
-        organisation: Whose record it is; None for a record of the state machine.
-        message: One sentence.
+        what: The kind of finding, such as ``model``, ``proof``, ``chain`` or ``file``.
+        organisation: The organisation that submitted the faulty record; None if no single organisation did.
+        message: One sentence that says what is wrong.
         where: The place, such as ``round 3``, ``block 7, transaction 0`` or ``byte 1024``.
     """
 

@@ -58,7 +58,8 @@ def rebuild_without(
         ledger: The ledger, which is only read.
         reader: Where updates and the initial model are fetched.
         task_id: The task.
-        organisation: The organisation or organisations to exclude. In a masked task they must form whole groups.
+        organisation: The organisation or organisations to exclude. In a task with secure aggregation, only whole
+            masking groups can be excluded.
         directory: Folder for the models of all rounds. The caller removes them.
         target: File for the last model. `state_path` gives the path of its state.
 

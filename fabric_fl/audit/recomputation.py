@@ -95,7 +95,7 @@ class Recomputation:
         A finding of the kind `blob` means that an input is unavailable. Only the first result's files are kept.
 
         Raises:
-            AggregationError: This process cannot compute it, or cannot write what it computes.
+            AggregationError: This process cannot compute the aggregate, or cannot write the result.
         """
         wanted = tuple(sorted(participants))
         if wanted not in self._found:
@@ -195,8 +195,8 @@ class RoundStart:
 
     Attributes:
         digest: Digest of the model on the ledger.
-        committed: That model and its state, or a finding: of the kind `blob` if they are unavailable, of another kind
-            if they are malformed.
+        committed: The files of that model and of its server optimiser state, or else a finding. The finding's kind is
+            `blob` if the files are unavailable, and another kind if they are malformed.
         recomputed: Model and state that the replay computed.
     """
 
@@ -250,7 +250,8 @@ def _committed_files(task_inputs: TaskInputs, record: Model) -> Files | Finding:
 def check_by_kind(task: Task, before: Files | Finding, result: AggregationResult | Finding) -> Iterator[Finding]:
     """Run the model kind's own audit check, if any; yield a finding if a model cannot follow from the last.
 
-    The sum may be right all the same: for example, an organisation may have sent other trees than the others.
+    This check can fail even if the updates were aggregated correctly: for example, if one organisation sent decision
+    trees that differ from those of the other organisations.
     """
     replay = kind_of(task.model.kind).replay
     if not replay or task.data is None or isinstance(before, Finding) or isinstance(result, Finding):

@@ -84,7 +84,7 @@ def replay_task(ledger: FLLedger, reader: BlobReader, task_id: str, directory: P
 
 
 class Replay:
-    """One replay, round by round; args and errors are those of `replay_task`.
+    """Recomputes a task's rounds one at a time. The arguments and errors are those of `replay_task`.
 
     Pass `is_executed` if every transaction of the ledger was executed again, as for an export.
 

@@ -18,9 +18,10 @@ class RoundReplay:
         committed: digest of the model on the ledger.
         recomputed: digest of the recomputed model; None if there is none, or a blob is unavailable.
         findings: failed checks, and reasons why the round could not be recomputed.
-        dissents: outvoted attestations of another result.
+        dissents: outvoted attestations, whose result differs from the committed one.
         undecided: questions that the ledger's records cannot decide.
-        past: whether it was not recomputed because it is past the task's horizon, and its blobs are gone.
+        past: whether the round was not recomputed because it is older than the rounds whose updates the task keeps, and
+            its blobs have been deleted.
     """
 
     number: int

@@ -50,7 +50,8 @@ def compare_roots(
 ) -> Iterator[Finding]:
     """Yield a finding for each difference between a channel's root certificates and those the auditor trusts.
 
-    If a trusted one is missing, the channel lacks an organisation that the auditor believes to be in it.
+    If a trusted certificate is missing from the channel, the channel lacks an organisation that the auditor believes to
+    be in it.
 
     Args:
         roots: The channel's root certificates by MSP ID, each with the block that introduced it.

@@ -34,7 +34,8 @@ class RoundContext:
     Args:
         ledger: The ledger, which is only read.
         task: The task.
-        is_executed: Whether every transaction was executed again, which settles what the records leave open.
+        is_executed: Whether the audit has executed every transaction again. If so, the contract's rules are known to
+            have been followed even where the stored records do not show it.
     """
 
     def __init__(self, ledger: FLLedger, task: Task, *, is_executed: bool = False) -> None:

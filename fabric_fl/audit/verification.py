@@ -73,7 +73,7 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
             With None, those of the channel's configurations are used, and the caller must compare their fingerprints.
 
     Raises:
-        BlobStoreError: There is no room for its blobs.
+        BlobStoreError: There is no disk space to unpack the export's blobs.
     """
     archive = read(path)
     if archive.findings:

@@ -172,6 +172,7 @@ class Bucket(Remote):
         """Download a blob's bytes from `start` up to `end`. The result is empty if `start` is past the blob's end."""
 
         def get(filesystem: Any, path: str) -> bytes:
+            """Download one byte range of an object; return no bytes if the range starts past the object's end."""
             try:
                 part: bytes = filesystem.cat_file(path, start=start, end=end)
             except Exception as error:

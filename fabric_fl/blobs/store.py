@@ -188,7 +188,8 @@ class BlobStore:
     def release(self, digest: str) -> None:
         """Evict a blob that will not be read soon from the operating system's page cache.
 
-        Otherwise every round would take more memory from training. The blob is synced to disk first.
+        Without eviction, each round's blobs would fill more of the memory that training needs. The blob is synced to
+        disk first.
         """
         self._place.release(_require_digest(digest))
 

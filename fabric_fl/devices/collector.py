@@ -20,8 +20,9 @@ class RoundCollector:
     Args:
         folder: The folder of the device register.
         listen: The address to listen on, such as 0.0.0.0:8443.
-        enough: Percentage of the ready devices, which called within a day, whose updates end a round.
-        within: Seconds after which a round ends with fewer updates.
+        enough: A round ends once this percentage of the ready devices have sent an update. Only devices that called the
+            service within the last day count as ready.
+        within: Seconds after which a round ends even if fewer than `enough` per cent have sent an update.
         least: Minimum number of devices in a round, even after `within`.
 
     Raises:

@@ -22,7 +22,8 @@ def add_device(folder: Path, name: str, url: str, file: Path) -> None:
         file: The credentials file to write.
 
     Raises:
-        DeviceError: Name or address are not valid, there is such a device, or a file cannot be written.
+        DeviceError: The name or URL is not valid, a device of that name is already registered, or a file cannot be
+            written.
     """
     host = _parse_https_host(url)
     with Register(folder) as register:

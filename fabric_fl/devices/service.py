@@ -113,7 +113,7 @@ class Service:
         listen: The address to listen on, such as 0.0.0.0:8443.
 
     Raises:
-        DeviceError: It cannot listen there, or there is no device yet.
+        DeviceError: The server cannot listen on the address, or no device has been registered yet.
     """
 
     def __init__(self, folder: Path, register: Register, listen: str) -> None:

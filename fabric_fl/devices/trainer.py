@@ -46,8 +46,9 @@ class DeviceTrainer:
         folder: The organisation's folder for devices, where `fabric-fl device add` registers them.
         listen: The address on which this process listens for devices, such as 0.0.0.0:8443.
         holdout: Held-out data, as `NumpyTrainer` takes them. Without them, the organisation gives no scores.
-        enough: Percentage of the ready devices, which called within a day, whose updates end a round.
-        within: Seconds after which a round ends with fewer updates.
+        enough: A round ends once this percentage of the ready devices have sent an update. Only devices that called the
+            service within the last day count as ready.
+        within: Seconds after which a round ends even if fewer than `enough` per cent have sent an update.
         least: Minimum number of devices in a round. With fewer devices, the mean reveals more about each.
         reading: Options for reading the held-out table. Its words for yes and no also apply to the devices' tables.
 
@@ -94,8 +95,9 @@ class DeviceTrainer:
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
         """Return whether `train` would return without waiting; without a seed, whether enough devices can train.
 
-        This also opens the devices' round, and ends it when enough have sent. They are asked only once for each model,
-        whatever the seed: the difference between two means of nearly the same devices would reveal one device's update.
+        With a seed, this also opens a training round for the devices, and ends it once enough devices have sent their
+        updates. The devices train only once for each model, whatever the seed. If they trained twice and one device
+        missed a turn, comparing the two averaged updates could reveal that device's update.
         """
         if seed is None:
             return self._collector.can_begin(task.id, self._work_for(task, model))
@@ -165,7 +167,8 @@ class DeviceTrainer:
     def _reuse_mean(self) -> bool:
         """Reuse the mean update that devices computed for identical work in another task; return whether it did.
 
-        It is reused if fewer devices than the minimum for a round have joined, left or changed their weight since.
+        The mean is reused if only a few devices have joined, left or changed their number of examples since it was
+        computed: fewer than the minimum number of devices in a round.
         """
         ready = self._collector.register.ready()
         for other in sorted(self._folder.glob(f"*/{self._path.name}")):
@@ -213,7 +216,7 @@ def _device_training_settings(task: TrainingTask, model: ModelBlob, reading: Rea
 
     Raises:
         ModelError: Devices do not train such a model.
-        DataError: They cannot read a column of the task.
+        DataError: Devices cannot read a column of the task.
     """
     widths = widths_of(task, model)
     require_sgd(task)

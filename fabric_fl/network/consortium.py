@@ -32,6 +32,8 @@ def address_rule(text: str) -> str:
 
 @dataclass(frozen=True)
 class Address:
+    """The host and TCP port of a server."""
+
     host: str
     port: int
 
@@ -160,6 +162,7 @@ class Consortium:
         ports = iter(free_ports(sum(map(wanted, self.addresses().values()))))
 
         def place(address: Address) -> Address:
+            """Return the address with the next free port if it was selected for a new port, and otherwise unchanged."""
             return Address(address.host, next(ports)) if wanted(address) else address
 
         return dataclasses.replace(

@@ -34,6 +34,8 @@ _ROLES = "trainer,validator,coordinator,auditor,admin"
 
 
 class DevnetEngine:
+    """The engine that runs a network on devnet, the embedded ledger that emulates Fabric in one process."""
+
     name = "devnet"
     runtime = "native"
 

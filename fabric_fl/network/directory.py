@@ -19,6 +19,8 @@ _LONGEST_SOCKET_PATH = 90
 
 @dataclass(frozen=True)
 class Home:
+    """A local network's directory, with the paths of its settings, logs and organisations' folders."""
+
     root: Path
 
     @classmethod

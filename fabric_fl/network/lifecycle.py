@@ -54,7 +54,7 @@ class NetworkStatus:
     """The state of a network.
 
     Attributes:
-        endorses: By organisation: "", or why its gateway does not endorse.
+        endorses: For each organisation, the reason why its gateway does not endorse; "" if the gateway works.
         jobs: Training jobs that have ended too early, and tasks that cannot continue.
     """
 
@@ -96,7 +96,7 @@ def up(
         NetworkChangedError: `home` holds a different network.
         PortTakenError: Another process listens on a port.
         OthersAwaitedError: Other organisations' files have not been imported yet.
-        NotReadyError: It did not endorse in time.
+        NotReadyError: The network did not endorse a test proposal within `timeout_s`.
     """
     place = Home.at(home)
     environ = dict(os.environ)
@@ -159,7 +159,7 @@ def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
     """Stop the network's processes. Its ledger and keys are kept, unless `wipe` asks to delete them.
 
     Returns:
-        Whether anything ran.
+        Whether any of the network's processes was running.
     """
     place = Home.at(home)
     if not place.root.exists():  # somebody removed the directory; processes that still run belong to this network

@@ -50,6 +50,7 @@ def end_marked(variable: str, value: str, grace_s: float) -> None:
     _send_signal(signalled, signal.SIGTERM)
 
     def remaining() -> list[int]:
+        """Return the IDs of the processes that have the marker in their environment or are still exiting."""
         # a process that is ending has no environment any more, and still holds its ports
         return [*find_marked(variable, value), *filter(_is_process_exiting, signalled)]
 

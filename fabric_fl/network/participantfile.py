@@ -22,9 +22,9 @@ _SEPARATORS = re.compile(r"[\s:,]*")
 def write_participant_files(home: Home, plan: Plan, notify: Callable[[str], None] = lambda _: None) -> None:
     """Create each local organisation's participant.json, or add new members' blob stores to an existing one.
 
-    Each organisation writes to its own blob store and knows, by operator's configuration, where the others' are. A
-    bucket in consortium.yaml is where its owner writes, too. Relative paths are relative to the file. All else in a
-    file that exists is the operator's.
+    The file names the organisation's own blob store and the other members' stores. The own store is the bucket that
+    consortium.yaml gives for the organisation, or else the folder `blobs`. Relative paths are relative to the file. The
+    other settings in an existing file are left unchanged.
 
     Args:
         home: The network's directory.

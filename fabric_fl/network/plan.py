@@ -73,8 +73,9 @@ class Plan:
 def resolve_ports(home: Home, requested: Plan) -> Plan:
     """Return the requested network plan with all ports assigned, reusing those of earlier starts.
 
-    A network may change in three ways and stay the same network: its version of Fabric, more peers of an organisation,
-    and its members. Members come and go where each organisation runs its own part; devnet takes new ones in.
+    The request may differ from the existing network in three ways: in the version of Fabric, by more peers of an
+    organisation, and in the members. Members can be added and removed if each organisation runs its own nodes. On
+    devnet, members can only be added.
 
     Raises:
         NetworkChangedError: `home` holds a network that cannot be changed into `requested`.
@@ -142,7 +143,7 @@ def load(home: Home) -> Plan:
     """Return the plan of the network in `home`.
 
     Raises:
-        NoNetworkError: There is none.
+        NoNetworkError: There is no network in `home`.
     """
     if not home.record.exists():
         raise NoNetworkError(
@@ -156,7 +157,7 @@ def load_requested(home: Home) -> Plan:
     """Return the network plan that the last `network up` requested, before free ports were assigned.
 
     Raises:
-        NoNetworkError: There is none.
+        NoNetworkError: There is no network in `home`.
     """
     load(home)
     return _read_stored_plans(home)[0]

@@ -22,9 +22,9 @@ def endorse_with_all(
 ) -> str:
     """Ask all members to endorse a test proposal through one organisation's gateway; return the error, or "".
 
-    The transaction, `consortium:Init`, is not submitted: endorsing it changes nothing. While the consortium's members
-    on the ledger are others than those of the channel, the contract refuses it; then reading has to be endorsed by all.
-    The organisations whose MSP ids are in `without` are not asked.
+    The proposal calls `consortium:Init` and is never submitted, so the ledger does not change. The contract refuses
+    that call while the members recorded on the ledger differ from the channel's; `consortium:Read` is then proposed
+    instead. The organisations whose MSP ids are in `without` are not asked.
     """
     from hlf.gateway import EndorseError, connect
 
@@ -100,13 +100,14 @@ def wait_until_ready(
         notify: Receives a line for each organisation that has yet to upgrade.
 
     Raises:
-        NotReadyError: It names the organisations whose gateway does not endorse, and why.
+        NotReadyError: A gateway did not endorse in time. The message names each such organisation and the reason.
     """
     deadline = time.monotonic() + timeout_s
     dead = ""
     late = _not_upgraded(home, plan)
 
     def wait(organisation: Organisation) -> str:
+        """Retry a test proposal through one organisation's gateway; return "" once endorsed, or the last error."""
         nonlocal dead
         while problem := endorse_with_all(home, plan.consortium, organisation, [each.msp_id for each in late]):
             dead = dead or startup_error()

@@ -187,8 +187,8 @@ def supervisord(home: Home) -> tuple[list[str], dict[str, str]]:
 def render(home: Home, programs: Sequence[Program]) -> str:
     """Return the text of supervisord.conf.
 
-    Its paths are relative to the network's directory, where supervisord starts: no escape would get every character
-    of an absolute one through its parser.
+    Its paths are relative to the network's directory, where supervisord starts: an absolute path may contain characters
+    that supervisord's parser cannot read, even if they are escaped.
     """
     is_in_home = home.supervisor_socket.parent == home.root
     sections = [

@@ -83,7 +83,7 @@ class ChannelConfig:
         """Parse a channel's MSPs, policies and orderer settings from a configuration block.
 
         Raises:
-            InvalidChannelConfig: It is not a configuration, or incomplete.
+            InvalidChannelConfig: The block holds no channel configuration, or an incomplete one.
         """
         try:
             if len(block.data.data) != 1:
@@ -158,7 +158,7 @@ class ChannelConfig:
         """Return the policy that a chaincode definition's validation parameter names.
 
         Raises:
-            InvalidPolicy: It is not an ``ApplicationPolicy``, or names a policy that the channel lacks.
+            InvalidPolicy: The parameter is not an ``ApplicationPolicy``, or names a policy that the channel lacks.
         """
         try:
             message = unmarshal(policy_pb2.ApplicationPolicy, application_policy)

@@ -29,6 +29,8 @@ _Element: TypeAlias = configtx_pb2.ConfigGroup | configtx_pb2.ConfigValue | conf
 
 
 class _Key(NamedTuple):
+    """The kind and path that identify a group, value or policy in a channel configuration."""
+
     kind: str
     path: tuple[str, ...]
 
@@ -113,7 +115,8 @@ def _authorise_and_merge_update(
     """Check a channel configuration update's versions and signers, and return all elements with it applied.
 
     Raises:
-        ConfigUpdateRefused: It builds on other versions, or a changed element's policy is not satisfied.
+        ConfigUpdateRefused: The update expects other versions than the current ones, or a changed element's policy is
+            not satisfied.
     """
     present = dict(_flatten(current.config.channel_group, _ROOT))
     read = dict(_flatten(update.read_set, _ROOT))

@@ -165,7 +165,7 @@ class ChaincodeDefinition:
         """Build a chaincode definition from its name, its sequence number and its serialised approved fields.
 
         Raises:
-            MalformedMessage: They cannot be read.
+            MalformedMessage: The serialised fields cannot be parsed.
         """
         endorsement = unmarshal(chaincode_definition_pb2.ChaincodeEndorsementInfo, fields["EndorsementInfo"])
         validation = unmarshal(chaincode_definition_pb2.ChaincodeValidationInfo, fields["ValidationInfo"])

@@ -120,7 +120,7 @@ def implicit_meta(rule: str) -> policies_pb2.ImplicitMetaPolicy:
     """Parse text such as ``MAJORITY Admins`` into an `ImplicitMetaPolicy` protobuf message.
 
     Raises:
-        InvalidPolicy: It is not a policy.
+        InvalidPolicy: The text is not an implicit meta policy.
     """
     kind, _, sub_policy = rule.partition(" ")
     if kind not in policies_pb2.ImplicitMetaPolicy.Rule.keys() or not sub_policy or " " in sub_policy:  # noqa: SIM118
@@ -142,6 +142,7 @@ def _compile_rule(rule: policies_pb2.SignaturePolicy, principals: Sequence[_Prin
         principal = principals[rule.signed_by]
 
         def signed(identities: Sequence[Identity], msps: MSPManager, used: frozenset[int]) -> frozenset[int] | None:
+            """Add the first unused signer that matches the principal to the set `used`; return None if none does."""
             for index, identity in enumerate(identities):
                 if index not in used and principal(identity, msps):
                     return used | {index}
@@ -151,6 +152,7 @@ def _compile_rule(rule: policies_pb2.SignaturePolicy, principals: Sequence[_Prin
     needed, gates = rule.n_out_of.n, [_compile_rule(inner, principals) for inner in rule.n_out_of.rules]
 
     def enough(identities: Sequence[Identity], msps: MSPManager, used: frozenset[int]) -> frozenset[int] | None:
+        """Return the indices of the signers used if enough of an n-out-of rule's parts are satisfied, else None."""
         satisfied = 0
         for gate in gates:
             after = gate(identities, msps, used)

@@ -46,6 +46,8 @@ _Key = tuple[str, str, bytes]  # namespace, collection, key
 
 
 class _Invalid(Exception):  # noqa: N818 -- carries a code, is not a failure of the program
+    """Ends the validation of a transaction, and carries the validation code that says why it is invalid."""
+
     def __init__(self, code: int) -> None:
         super().__init__(transaction_pb2.TxValidationCode.Name(code))
         self.code = code

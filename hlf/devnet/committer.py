@@ -51,8 +51,8 @@ class Committer:
         """Validate and commit the next block; one call at a time.
 
         Raises:
-            InvalidBlock: It does not continue the chain.
-            sqlite3.Error: It could not be written; nothing has changed.
+            InvalidBlock: The block does not follow the ledger's last block.
+            sqlite3.Error: The block could not be written; nothing has changed.
         """
         # Shielded: a block must be written and announced even if the caller is cancelled.
         self._current = asyncio.ensure_future(self._commit_in_thread_and_notify(block))

@@ -155,7 +155,7 @@ class DevnetConfig:
         """Parse and validate the JSON text of a devnet configuration file.
 
         Raises:
-            InvalidConfig: It is not valid.
+            InvalidConfig: The text is not a valid devnet configuration.
         """
         fields = loads_json(text, "", InvalidConfig).mapping(("schema", "organisations", "output"), _OPTIONAL)
         schema = fields["schema"].integer(0, _MAX_INTEGER)

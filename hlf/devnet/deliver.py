@@ -35,6 +35,8 @@ Blocks = AsyncIterator[Any]
 
 
 class _Refused(Exception):  # noqa: N818 -- control flow
+    """Ends a request for blocks, and carries the status with which the client is answered."""
+
     def __init__(self, status: int, reason: str) -> None:
         super().__init__(reason)
         self.status = status
@@ -189,6 +191,7 @@ class DeliverService(events_pb2_grpc.DeliverServicer):  # type: ignore[misc]
 
     def __init__(self, channel: Channel, msp_id: str, check: Callable[[str, SignedData], None]) -> None:
         def status(code: int) -> events_pb2.DeliverResponse:
+            """Wrap a status code in a response message of the Deliver service."""
             return events_pb2.DeliverResponse(status=code)
 
         self._blocks = DeliverHandler(

@@ -111,7 +111,7 @@ class Endorsement:
         """Collect an endorsement of the proposal from every organisation that the client has named.
 
         Raises:
-            RpcError: One has no peer with this chaincode, or did not endorse.
+            RpcError: A named organisation has no peer with this chaincode, or did not endorse.
         """
         missing = [each for each in organisations if each not in self._endorsers]
         if missing:
@@ -201,8 +201,9 @@ class Endorsement:
     def _minimal_endorser_set(self, namespaces: tuple[str, ...]) -> tuple[str, ...]:
         """Return a minimal set of organisations that satisfies the endorsement policies, or () if there is none.
 
-        Policies are monotone, so this starts with all organisations and drops each one that is not needed. It tries to
-        drop them in random order, as Fabric does, but the gateway's own later, and those already asked last.
+        Policies are monotone, so this starts with all organisations and drops each one that is not needed. The order is
+        random, as in Fabric, with two exceptions: the gateway's own organisation is tried after the others, and the
+        organisations that were already asked to endorse are tried last.
         """
         satisfied = self._policy(namespaces)
         chosen = tuple(each for each in self._endorsers if each not in self._failed)

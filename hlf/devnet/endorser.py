@@ -233,7 +233,7 @@ class Endorser:
 
         Raises:
             ChaincodeError: There is no such chaincode, or it did not answer.
-            SimulationError: It did what a simulation may not.
+            SimulationError: The chaincode attempted an operation that a simulation does not allow.
         """
         if proposal.channel_id == "" or proposal.chaincode in _WITHOUT_SIMULATOR:
             return await self._execute_chaincode(proposal, signed, None, evaluate)

@@ -181,7 +181,7 @@ class Faults:
         """Register a stream for the duration of the context, so that `cut_streams` can end it.
 
         Raises:
-            RpcError: It was cut.
+            RpcError: `cut_streams` ended the stream.
         """
         task = asyncio.current_task()
         assert task is not None

@@ -288,6 +288,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
 
         @functools.cache
         def satisfied(organisations: tuple[str, ...]) -> bool:
+            """Return whether endorsements by these organisations' peers would satisfy all the policies."""
             identities = [self._endorsers[each].identity for each in organisations]
             return all(policy.evaluate(identities, msps) for policy in policies)
 

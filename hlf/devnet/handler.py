@@ -96,7 +96,7 @@ class Handler:
             time_limit: Timeout in seconds. Later messages from the chaincode for this transaction are rejected.
 
         Raises:
-            ChaincodeError: It took too long, or the stream was lost.
+            ChaincodeError: The chaincode did not finish in time, or the stream was lost.
         """
         key = (context.channel_id, context.tx_id)
         if key in self._contexts:

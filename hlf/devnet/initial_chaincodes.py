@@ -110,11 +110,11 @@ async def commit_definitions(
 ) -> None:
     """Commit the definitions of the configured chaincodes that the channel does not have yet.
 
-    They need no round of approvals: the process holds the keys of every organisation's administrator and peer, and
-    signs with them what its configuration says.
+    No approvals are collected: devnet holds the keys of every organisation's administrator and peer, and signs the
+    configured definitions with these keys.
 
     Raises:
-        InvalidConfig: As `missing_definitions`.
+        InvalidConfig: The ledger has a conflicting definition of a configured chaincode.
     """
     for batch in missing_definitions(configured, channel.definitions):
         await _commit_definition_block(channel, batch, orderer, members)

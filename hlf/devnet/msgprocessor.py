@@ -53,7 +53,7 @@ class MessageProcessor:
         """Check a transaction's channel, type, size and signer before the orderer accepts it.
 
         Raises:
-            Rejected: It may not be ordered.
+            Rejected: The transaction fails one of these checks.
         """
         try:
             payload = unmarshal(common_pb2.Payload, envelope.payload)

@@ -125,7 +125,7 @@ class Devnet:
 
         Raises:
             PortTaken: A port is in use.
-            InvalidConfig: The configuration does not fit what is stored.
+            InvalidConfig: The configuration conflicts with the state that an earlier run stored.
             LedgerInUse: Another devnet runs on the same files.
         """
         _log.warning(DEVELOPMENT_WARNING)

@@ -50,7 +50,7 @@ class ChaincodePackage:
         """Parse a chaincode package's tar.gz bytes into its label, package ID and server address.
 
         Raises:
-            InvalidPackage: It is not a package, or not one of chaincode as a service.
+            InvalidPackage: The bytes are not a package for a chaincode that runs as an external service.
         """
         files = _untar(data)
         metadata = _json_object(files, "metadata.json")
@@ -77,6 +77,7 @@ def server_of(connection: Mapping[str, object], package_id: str | None) -> Chain
     """
 
     def text(key: str) -> str:
+        """Return a string field of `connection.json`, or "" if it is absent; reject any other type."""
         value = connection.get(key, "")
         if not isinstance(value, str):
             raise InvalidPackage(f"connection.json: {key} must be text")
@@ -115,7 +116,7 @@ class ChaincodeStore:
         """Validate and store a chaincode package from its tar.gz bytes, and return the parsed package.
 
         Raises:
-            InvalidPackage: It cannot be read, or is installed already.
+            InvalidPackage: The package cannot be parsed, or is installed already.
         """
         package = ChaincodePackage.parse(data)
         if _INSIDE.fullmatch(package.server.address):

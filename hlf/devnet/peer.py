@@ -87,7 +87,7 @@ class Peer:
         Args:
             server: The organisation's endpoint.
             peers: Every organisation's peer by MSP id, which the gateway reaches in process.
-            once: See `GatewayService`.
+            once: Whether the gateway runs a chaincode only once, and has the other endorsers sign that result.
         """
         gateway = GatewayService(
             msp_id=self.msp_id,

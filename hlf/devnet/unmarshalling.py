@@ -86,6 +86,7 @@ def _stream_stream(method: Any, parse: Parse) -> Any:
 
     async def call(requests: AsyncIterator[bytes], context: grpc.aio.ServicerContext) -> AsyncIterator[Any]:
         async def messages() -> AsyncIterator[Any]:
+            """Yield each request of a gRPC stream as a parsed message, and abort the call at a malformed one."""
             async for data in requests:
                 yield await _parse_or_abort(parse, data, context, _STREAM)
 

@@ -33,6 +33,8 @@ class Stream(Protocol):
 
 
 class Closeable(Protocol):
+    """An event stream that the gateway client closes when the client itself is closed."""
+
     def close(self) -> None:
         """End the stream and release its resources."""
         ...

@@ -19,6 +19,7 @@ def is_dismissed(profile: ConnectionProfile, channel: str) -> bool:
     """Ask one peer of each other organisation, and return whether a majority no longer recognise this one."""
 
     def refuses(peer: Endpoint) -> bool:
+        """Return whether a peer denies the caller's organisation access to the channel's configuration."""
         try:
             query_peer(peer, profile.identity, channel, "cscc", "GetChannelConfig", channel)
         except GatewayError as error:

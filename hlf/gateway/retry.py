@@ -135,8 +135,8 @@ class RetryingContract:
     def evaluate(self, name: str, /, *args: str) -> bytes:
         """Run a chaincode query on a peer of the gateway's own organisation, and fail rather than ask another's.
 
-        An organisation that has not installed the chaincode has to rely on the others, and is warned once. That never
-        happens after one of its own peers has answered.
+        There is one exception: if the organisation has not installed the chaincode, other organisations' peers are
+        asked, with one warning. This fallback is never used once one of the organisation's own peers has answered.
         """
         try:
             answer = self._contract.evaluate_locally(name, *args)

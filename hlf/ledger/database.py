@@ -57,8 +57,8 @@ class Database:
         directory: The ledger's directory, created if absent. None keeps the ledger in memory until it is closed.
 
     Raises:
-        LedgerInUse: Another process has it open.
-        LedgerCorrupt: It is not a ledger, or one of another schema.
+        LedgerInUse: Another process has the ledger open.
+        LedgerCorrupt: The file is not a ledger, or has another database schema.
     """
 
     def __init__(self, directory: Path | None) -> None:

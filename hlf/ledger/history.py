@@ -15,7 +15,7 @@ from hlf.protoutil import unpack_envelope, unpack_transaction
 def modifications(snapshot: Snapshot, namespace: str, key: str) -> Iterator[kv_query_result_pb2.KeyModification]:
     """Yield a ``KeyModification`` for each valid transaction that wrote the key, newest first.
 
-    The index names the transactions; value and timestamp come from the transactions themselves.
+    The history index only locates the transactions. Each value and timestamp is read from the transaction itself.
     """
     number, envelopes = -1, []
     for height in snapshot.history.newest_first(namespace, key.encode()):

@@ -83,8 +83,8 @@ class KVLedger:
             channel_id: The channel's name.
 
         Raises:
-            LedgerInUse: Another process has it open.
-            LedgerCorrupt: It is damaged, or another channel's.
+            LedgerInUse: Another process has the ledger open.
+            LedgerCorrupt: The ledger is damaged, or belongs to another channel.
         """
         database = Database(directory)
         try:
@@ -197,8 +197,8 @@ class KVLedger:
             codes: Each transaction's code from the transaction validator.
 
         Raises:
-            InvalidBlock: It does not continue the chain.
-            sqlite3.Error: It could not be written; nothing has changed.
+            InvalidBlock: The block does not follow the ledger's last block.
+            sqlite3.Error: The block could not be written; nothing has changed.
         """
         self._check_block_extends_chain(block, codes)
         batch = prepare_batch(block, codes, self._state)
@@ -238,7 +238,7 @@ class KVLedger:
         """Rebuild the world state, history and transaction index from the blocks, checking every commit hash.
 
         Raises:
-            LedgerCorrupt: Blocks and commit hashes do not fit; nothing has changed.
+            LedgerCorrupt: A recomputed commit hash differs from the one stored in its block; nothing has changed.
         """
         previous = b""
         with self._database.transaction() as connection:

@@ -64,6 +64,8 @@ def is_delete(write: kv_rwset_pb2.KVWrite) -> bool:
 
 @dataclass
 class _Collection:
+    """The reads and writes that a simulated transaction has made in one private data collection."""
+
     # Indexed by plaintext key, because the transaction lists the hashes in the order of the plaintext keys.
     reads: dict[str, kv_rwset_pb2.KVReadHash] = field(default_factory=dict)
     writes: dict[str, kv_rwset_pb2.KVWriteHash] = field(default_factory=dict)
@@ -90,6 +92,8 @@ class _Collection:
 
 @dataclass
 class _Namespace:
+    """The reads, range queries and writes that a simulated transaction has made in one chaincode's state."""
+
     reads: dict[str, Height | None] = field(default_factory=dict)
     writes: dict[str, kv_rwset_pb2.KVWrite] = field(default_factory=dict)
     ranges: dict[tuple[str, str, bool], kv_rwset_pb2.RangeQueryInfo] = field(default_factory=dict)

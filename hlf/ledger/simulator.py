@@ -74,7 +74,7 @@ class TxSimulator:
         """Record a write to a key in the transaction's write set. An empty value deletes the key.
 
         Raises:
-            SimulationError: This simulation has made a paginated query.
+            SimulationError: The transaction has made a paginated query, which rules out writes.
         """
         self._check_may_write()
         self._rwset.add_write(namespace, key, value)
@@ -91,10 +91,10 @@ class TxSimulator:
     def get_state_by_range_with_pagination(
         self, namespace: str, start: str, end: str, page_size: int, bookmark: str
     ) -> ResultsIterator:
-        """Query one page; ``bookmark`` is where the page before ended.
+        """Query one page of a key range; ``bookmark`` is where the previous page ended.
 
         Raises:
-            SimulationError: This simulation has written.
+            SimulationError: The transaction has already written a key, which rules out paginated queries.
         """
         self._raise_if_closed()
         if self._wrote:
@@ -238,8 +238,8 @@ class _RangeQuery:
 class ResultsIterator:
     """Cut a query's results into the responses that travel to the chaincode.
 
-    An ordinary query is read one ahead of what is returned: that is how it knows whether there is more. A
-    paginated one is a single response, with the bookmark of the next page.
+    For an ordinary query, the iterator reads one result ahead, to know whether more results follow. A paginated query
+    gives a single response, which includes the bookmark of the next page.
 
     Args:
         results: Serialised results.

@@ -28,6 +28,8 @@ _PRIVATE = "SELECT value, block, tx FROM private_state WHERE namespace=? AND col
 
 
 class VersionedValue(NamedTuple):
+    """A value in the world state, with the position in the chain of the transaction that wrote it."""
+
     value: bytes
     version: Height
 

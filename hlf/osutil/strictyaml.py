@@ -220,7 +220,7 @@ def loads(text: str, path: str, error_class: type[Exception]) -> Field:
     """Parse one YAML document. Error messages name `path` as its source.
 
     Raises:
-        Exception: As `error_class`: it is not YAML or is empty.
+        Exception: As `error_class`: the text is not YAML or is empty.
     """
     try:
         node = yaml.compose(text, Loader=yaml.SafeLoader)
@@ -255,7 +255,7 @@ def loads_json(text: str, path: str, error_class: type[Exception]) -> Field:
     The YAML parser cannot be used, because JSON may contain tabs.
 
     Raises:
-        Exception: As `error_class`: it is not JSON.
+        Exception: As `error_class`: the text is not JSON.
     """
     try:
         value = json.loads(

@@ -14,7 +14,7 @@ def decode(content: bytes) -> str:
     """Return the text of a file's bytes, without a byte order mark.
 
     Raises:
-        UnicodeDecodeError: It is neither UTF-8 nor marked as UTF-16.
+        UnicodeDecodeError: The bytes are neither UTF-8 nor marked as UTF-16.
     """
     mark, encoding = _detect_encoding(content)
     return content[len(mark) :].decode(encoding)
@@ -40,7 +40,7 @@ def read_text(path: Path) -> str:
 
     Raises:
         OSError: The file cannot be read.
-        UnicodeDecodeError: It is neither UTF-8 nor marked as UTF-16.
+        UnicodeDecodeError: The file is neither UTF-8 nor marked as UTF-16.
     """
     return decode(path.read_bytes())
 

@@ -51,7 +51,7 @@ def block_metadata(block: common_pb2.Block, slot: int) -> common_pb2.Metadata:
     """Parse one entry of a block's metadata list as a ``Metadata`` message, which is empty if the entry is.
 
     Raises:
-        MalformedMessage: The block lacks the slot, or it holds something else.
+        MalformedMessage: The metadata list has no such entry, or the entry is not a ``Metadata`` message.
     """
     if len(block.metadata.metadata) <= slot:
         raise MalformedMessage(f"no metadata at index [{common_pb2.BlockMetadataIndex.Name(slot)}]")

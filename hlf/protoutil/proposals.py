@@ -79,7 +79,7 @@ def strip_transient(payload: bytes) -> bytes:
     """Return a ``ChaincodeProposalPayload`` without the transient map: the form that goes into a transaction.
 
     Raises:
-        MalformedMessage: It is not such a payload.
+        MalformedMessage: The bytes are not a ``ChaincodeProposalPayload``.
     """
     parsed = unmarshal(proposal_pb2.ChaincodeProposalPayload, payload)
     stripped: bytes = proposal_pb2.ChaincodeProposalPayload(input=parsed.input).SerializeToString()

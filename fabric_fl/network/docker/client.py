@@ -25,7 +25,7 @@ class Docker:
         """Find `docker` on PATH, and check that its daemon and Compose respond.
 
         Raises:
-            DockerError: It is not there, its engine does not answer, or it has no Compose.
+            DockerError: Docker is not installed, its daemon does not answer, or Docker Compose is missing.
         """
         program = shutil.which("docker", path=environ.get("PATH", ""))
         if program is None:
@@ -42,7 +42,7 @@ class Docker:
         """Run a Docker command and return its standard output.
 
         Raises:
-            DockerError: It failed, or did not end in time.
+            DockerError: The command failed, or did not end in time.
         """
         shown = " ".join(
             ["docker", *(argument for argument in arguments[:4] if not argument.startswith(("-", "/", "{")))]

@@ -49,6 +49,7 @@ def check_stores_respond(
     """
 
     def ask(file: Path, settings: ParticipantFile, member: str) -> Finding | None:
+        """Probe one member's blob store, and return a finding if it cannot be reached."""
         place = Path(settings.place_of(member))
         if place.is_relative_to(home.root) and not place.exists():
             return None

@@ -166,11 +166,12 @@ def store_certificates(part: Mapping[str, Any], topology: Topology, layout: Layo
         part: The certificates, as `part_of` returns them.
         topology: The network's nodes.
         layout: Paths of the nodes' files.
-        is_current: Whether the part comes from its owner. Another member passes on the copy that it once received, in
-            which the orderers' certificates may have expired: their owner renews them with the same key.
+        is_current: Whether the certificates come directly from the organisation that owns them. If false, expired
+            orderer certificates are accepted: another member has passed on an old copy, and the owner renews these
+            certificates with the same key.
 
     Raises:
-        ExchangeError: It is not valid, or another certificate is here under that name.
+        ExchangeError: A certificate is invalid, or differs from one that was stored earlier for the same node.
     """
     owner = topology.authority(part["organisation"])
     root = _parse_pem_certificate(part["root"], f"{owner.organisation}'s root")
@@ -231,7 +232,7 @@ def store_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, 
     """Store the channel's genesis block, if it agrees with consortium.yaml and the organisations' certificates.
 
     Raises:
-        ExchangeError: It does not.
+        ExchangeError: The block disagrees with consortium.yaml or with the certificates.
     """
     if layout.genesis.exists():
         if layout.genesis.read_bytes() != block:

@@ -50,7 +50,7 @@ class ChannelJoiner:
         """Join an orderer to the channel, unless it has joined already.
 
         Raises:
-            NotReadyError: It did not join before the deadline.
+            NotReadyError: The orderer did not join before the deadline.
         """
 
         def join() -> str:
@@ -69,7 +69,7 @@ class ChannelJoiner:
         """Join a peer to the channel, unless it has joined already.
 
         Raises:
-            NotReadyError: It did not join before the deadline.
+            NotReadyError: The peer did not join before the deadline.
         """
         environment = admin_environment(self._home, peer)
 
@@ -97,6 +97,7 @@ class ChannelJoiner:
             path = Path(folder) / "newest.block"
 
             def ask() -> str:
+                """Fetch the channel's newest block into a file, from the next orderer in turn."""
                 arguments = orderer_arguments(next(orderers), topology, self._layout)
                 fetch = ("channel", "fetch", "newest", path, "-c", self._channel)
                 return self._tools.run("peer", *fetch, *arguments, environment=environment)
@@ -114,17 +115,17 @@ class ChannelJoiner:
     ) -> None:
         """Wait until a peer's ledger reaches a block height; give up only if the peer stops making progress.
 
-        Until then, what it says about chaincodes is out of date.
+        Until the peer has caught up, its answers about chaincode definitions are out of date.
 
         Args:
             peer: The peer to wait for.
-            height: How many blocks it needs.
+            height: The number of blocks that the peer must have.
             notify: Receives lines about the progress.
             reported: Returns the height in the peer's metrics, if available. A newcomer's peer rejects its own
                 administrator until it has the block that admits the organisation.
 
         Raises:
-            NotReadyError: It has received no block for a while.
+            NotReadyError: The peer has received no block for a while.
         """
         environment = admin_environment(self._home, peer)
         fetched = 0

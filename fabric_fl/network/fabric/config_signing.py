@@ -69,7 +69,7 @@ class ChannelMembers:
             root: Its root certificate, in PEM.
 
         Raises:
-            ExchangeError: That is not the certificate of an authority.
+            ExchangeError: `root` is not a CA certificate.
         """
         network = self._network
         consortium = network.plan.consortium
@@ -89,7 +89,7 @@ class ChannelMembers:
         """Return the serialised channel configuration update that removes a member.
 
         Raises:
-            NetworkError: It is no member, or runs orderers.
+            NetworkError: The organisation is not a member of the channel, or runs some of the channel's orderers.
         """
         return self._compute_config_update(now, configupdate.dismiss(msp_id))
 

@@ -30,7 +30,7 @@ def config_of(block: bytes) -> configtx_pb2.Config:
     """Extract the channel configuration from a serialised Fabric config block.
 
     Raises:
-        NetworkError: It is not a configuration block.
+        NetworkError: The block is not a configuration block.
     """
     try:
         (data,) = common_pb2.Block.FromString(block).data.data
@@ -55,7 +55,7 @@ def with_change(config: configtx_pb2.Config, change: Change) -> configtx_pb2.Con
 def revoke(msp_id: str, crl: bytes) -> Change:
     """Return a change to a channel configuration that replaces an organisation's certificate revocation list.
 
-    Fabric's CAs list all that they have revoked, so the newest list holds the older ones.
+    A Fabric CA lists every certificate that it has revoked, so its newest list includes the older lists' entries.
     """
 
     def change(config: configtx_pb2.Config) -> None:

@@ -28,6 +28,7 @@ def with_containers(programs: Sequence[Program], topology: Topology, consortium:
     }
 
     def container(program: Program) -> Container:
+        """Return the Docker container settings for a CA, peer, orderer or chaincode process."""
         if program.name in authorities:
             return _ca_container(program, versions)
         if program.name in nodes:

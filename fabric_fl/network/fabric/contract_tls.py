@@ -25,11 +25,12 @@ _LAST_PORT = 65535
 def issue(address: str, folder: Path) -> dict[str, object]:
     """Create a chaincode process's TLS key and certificates in a folder, and return its peers' `connection.json`.
 
-    The root signs only these two certificates. Its key is discarded, so no other client can ever connect.
+    A new root CA signs one server certificate for the process and one client certificate for the peers. The root's key
+    is then discarded, so no other client can ever connect.
 
     Args:
         address: The `host:port` at which the peers reach the process.
-        folder: Receives the three files.
+        folder: The folder to which `server.key`, `server.crt` and `ca.crt` are written.
 
     Raises:
         NetworkError: The address is not valid, or the folder cannot be written.

@@ -113,7 +113,7 @@ def enrol_all(authority: Authority, wanted: list[Enrolment], layout: Layout) -> 
 
     Raises:
         CAError: The CA refused.
-        CAUnavailable: It does not answer.
+        CAUnavailable: The CA does not answer.
     """
     root = layout.ca_certificate(authority.name).read_bytes()
     write_dir_atomically(

@@ -10,6 +10,8 @@ from fabric_fl.network.directory import Home
 
 @dataclass(frozen=True)
 class Layout:
+    """The paths of Fabric's configuration, certificates and data inside a network's directory."""
+
     root: Path
 
     @classmethod

@@ -85,6 +85,8 @@ def renew(
 
 
 class _Renewer:
+    """Renews the expiring certificates of this machine's organisations, and restarts the nodes that use them."""
+
     def __init__(
         self, network: ExistingNetwork, supervisor: Runner, until: datetime.datetime, notify: Callable[[str], None]
     ) -> None:

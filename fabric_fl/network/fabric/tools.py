@@ -47,7 +47,7 @@ class Tools:
         """Run a program to its end and return what it printed to stdout.
 
         Raises:
-            ToolError: It failed, or did not end in time.
+            ToolError: The program failed, or did not end in time.
         """
         command = [str(self.programs[program]), *map(str, arguments)]
         shown = " ".join([program, *(str(argument) for argument in arguments[:3])])
@@ -101,7 +101,7 @@ def retry_until(act: Callable[[], str], deadline: float, startup_error: Callable
         startup_error: Returns a message about a program that cannot start, which ends the retries; "" if none.
 
     Raises:
-        NotReadyError: It did not succeed in time.
+        NotReadyError: The call did not succeed in time.
     """
     while True:
         try:

@@ -56,6 +56,8 @@ class Orderer:
 
 @dataclass(frozen=True)
 class Topology:
+    """The CAs, peers and orderers of a Fabric network, with their names and addresses."""
+
     authorities: tuple[Authority, ...]
     peers: tuple[Peer, ...]
     orderers: tuple[Orderer, ...]
@@ -65,6 +67,7 @@ class Topology:
         """Build the list of a consortium's CAs, peers and orderers. `ports` has a port for each local endpoint."""
 
         def local(name: str) -> Address:
+            """Return the loopback address of the endpoint with this name."""
             return Address(_LOOPBACK, ports[name])
 
         members = [

@@ -55,7 +55,7 @@ def reject_private_addresses(newcomer: Organisation, lookup: Lookup = addresses_
     """Reject a newcomer whose addresses are loopback, private or unresolvable.
 
     Raises:
-        InvitationError: It has such addresses. The message lists them.
+        InvitationError: The newcomer has such addresses. The message lists them.
     """
     addresses = newcomer_addresses(newcomer, lookup)
     if inside := [f"{each.what} {each.address}" for each in addresses if each.inside]:

@@ -116,7 +116,7 @@ class Invitation:
         """Check that the invitation has not expired.
 
         Raises:
-            InvitationError: It has expired.
+            InvitationError: The invitation's last valid day has passed.
         """
         if today > self.ends:
             raise InvitationError(
@@ -172,10 +172,10 @@ class Request:
 
     @classmethod
     def from_text(cls, content: str | bytes) -> Self:
-        """Parse a request. Its entry is validated later, when it is added to the consortium.
+        """Parse a newcomer's request to join. Its entry for consortium.yaml is validated later, when it is added.
 
         Raises:
-            InvitationError: The file is not an invitation, or was changed.
+            InvitationError: The content is not a well-formed request to join.
         """
         record = _parse_invitation_or_request(content.encode() if isinstance(content, str) else content, _REQUEST)
         try:

@@ -84,10 +84,10 @@ class Newcomer:
             name: Display name of the organisation.
             contact: Contact details for the members.
             host: The name of its machine, by which the others reach it.
-            blobs: The URL under which they read its blobs; devnet needs none.
+            blobs: The URL from which the members read the newcomer's blobs; devnet needs none.
 
         Raises:
-            ConsortiumError: The name is taken, or something does not fit.
+            ConsortiumError: The name is taken, or the newcomer's entry would make consortium.yaml invalid.
             EngineError: Fabric's programs are not found.
             InvitationError: The name is unusable, `blobs` is missing, or the folder has another network.
         """

@@ -163,11 +163,12 @@ class Members:
 
         Args:
             content: Content of the request file.
-            by_stranger: Whether it arrived without a log-in. If so, the ledger is read only for a known invitation.
+            by_stranger: Whether the sender is not logged in. If so, the ledger is searched only if the request answers
+                an invitation that this member created.
 
         Raises:
             InvitationError: The invitation is unknown, has expired or was already used.
-            ConsortiumError: Its entry does not fit into consortium.yaml.
+            ConsortiumError: The newcomer's entry would make consortium.yaml invalid.
         """
         request = Request.from_text(content)
         kept = self._invitation_path(request.invitation)
@@ -212,7 +213,7 @@ class Members:
     def questions(self, *, decided: bool = False) -> list[MembershipProposal]:
         """Return the open proposals to admit or dismiss an organisation, and with `decided` the closed ones too.
 
-        A motion that cannot be read is left out, and `question` says why.
+        A ledger motion that cannot be parsed is left out. Looking it up with the method `question` gives the reason.
         """
         needed = self._ledger.consortium().majority
         motions = (each for each in self._membership_motions() if decided or (each.votes and not each.carried))
@@ -249,7 +250,7 @@ class Members:
         """Find the membership proposal for an MSP ID, a name or a motion's ID, preferring one not yet carried.
 
         Raises:
-            InvitationError: There is none.
+            InvitationError: No usable proposal matches.
         """
         questions = self.questions(decided=True)
         about = [each for each in questions if each.motion and who in (each.subject, each.name, each.motion.request_id)]
@@ -342,7 +343,7 @@ class Members:
         """Raise an error if this member runs orderers of the channel, and therefore cannot leave yet.
 
         Raises:
-            NetworkError: It runs orderers.
+            NetworkError: This member runs some of the channel's orderers.
         """
         if self.runs_orderers():
             raise orderer_owner_error(self._profile.msp_id)
@@ -351,7 +352,7 @@ class Members:
         """Vote for this member's own dismissal. Call it before withdrawing, which ends the right to vote.
 
         Raises:
-            NetworkError: It runs orderers.
+            NetworkError: This member runs some of the channel's orderers.
         """
         self.check_leaving()
         if self._profile.msp_id in self._ledger.consortium().organisations:
@@ -398,8 +399,8 @@ class Members:
         """Keep applying carried membership motions to the local network, and yield what still waits each time.
 
         Args:
-            notify: Receives each sentence once, when it first appears.
-            pause_s: Seconds between two calls.
+            notify: Receives each message about a change that is still waiting, once, when the message first appears.
+            pause_s: Seconds to sleep between two attempts to apply the motions.
             continue_on_error: Whether to report an error through `notify` and continue, instead of raising it.
         """
         reported: list[str] = []

@@ -75,7 +75,8 @@ class Calculator:
         curve: The inverse link: `share` for the logistic function, `times` for exp, `sum` for the identity.
         fields: The input fields, in order.
         start: The intercept.
-        parts: Weights, and the factors that each is multiplied by.
+        parts: The terms that are added to the intercept. Each is a weight and the factors by which it is multiplied:
+            scaled inputs, or conditions on inputs.
         notes: Sentences that are needed to interpret a prediction.
         covariance: Covariance of `start` and the weights, for the interval of a risk; empty if it is not known.
     """
@@ -155,6 +156,7 @@ def _calculator_from_coefficients(
     places = {column.name: place for place, column in enumerate(columns)}
 
     def part(factor: Factor) -> Part:
+        """Return a predictor's factor as the calculator encodes it: a scaled number, or a condition on a field."""
         place = places[factor.column.name]
         if factor.kind == "number":
             return "number", place, factor.center, factor.scale
@@ -191,6 +193,7 @@ def _trees_calculator(study: Trees, grown: Ensemble) -> Calculator:
         raise _no_calculator_error("these trees are too many for a calculator")
 
     def branch(code: int, side: int) -> Part:
+        """Return the condition on an input field under which a person goes to this side of a tree's split."""
         index, last = divmod(code - 1, study.bins)
         feature = study.features[index]
         place = places[feature.column.name]
@@ -201,6 +204,7 @@ def _trees_calculator(study: Trees, grown: Ensemble) -> Calculator:
         return ("is" if side else "other"), place, 1 if feature.level is None else feature.level
 
     def leaves(tree: int) -> Iterator[tuple[float, tuple[Part, ...]]]:
+        """Yield the value of each reachable, non-zero leaf of a tree, with the conditions on the path to it."""
         for leaf, value in enumerate(grown.leaves[tree].tolist()):
             node, path, reached = 0, list[Part](), True
             for level in range(study.depth):

@@ -43,12 +43,13 @@ class Study(ABC):
 
     Attributes:
         options: The fields that a task file allows under `model` besides `kind`, each with a line of help.
-        iterates: Whether it ends when `step`, one of its metrics, is at most a hundred-thousandth.
+        iterates: Whether the analysis is iterative, and ends once its metric `step` is at most 0.00001.
         fields: The options as the task's record stores them, without those that have no effect.
         width: Number of base-256 digits per total.
         rounds: Maximum number of rounds.
-        can_count_flow: Whether the class has room for the counts of `participant_flow.py`, which new analyses then add.
-        has_flow: Whether each model ends with the counts of `participant_flow.py`. The option `flow` says so.
+        can_count_flow: Whether the class supports counting the participant flow (people analysed and excluded). If so,
+            new analyses count it.
+        has_flow: Whether each model of this task ends with the participant flow's counts, as the option `flow` sets.
         impossible: By column, the codes of the levels in which the plan calls the outcome impossible.
 
     Raises:
@@ -147,9 +148,9 @@ class Study(ABC):
         """Return the exact numbers of an organisation's people who are available, excluded and analysed.
 
         Args:
-            table: All its records, except those that are held out.
-            records: Those that are analysed.
-            held_out: Those with which the model is tested.
+            table: All the organisation's records, except the held-out ones.
+            records: The records that are analysed.
+            held_out: The records that are held out to test the model; None if there are none.
         """
         analysed = np.isin(table.rows, records.rows) & (len(records) >= self.terms.schema.least)
         tested = 0 if held_out is None else len(np.unique(held_out.by_group()))
@@ -172,7 +173,7 @@ class Study(ABC):
     def flow_totals(self) -> list[int]:
         """Return an organisation's counts of available, excluded and analysed people, as totals for its update.
 
-        They are repeated in each round, so that the newest model has them.
+        The counts are sent again in each round, so that the newest model always contains them.
         """
         if not self.has_flow:
             return []
@@ -187,7 +188,7 @@ class Study(ABC):
 
         Args:
             model: The committed model.
-            records: Number of analysed records, which is all that an analysis by an earlier version has recorded.
+            records: Number of analysed records. It is used only for a task that does not count its participant flow.
         """
         if not self.has_flow:
             return Flow.not_recorded(records, self.organisations)
@@ -220,7 +221,7 @@ class Study(ABC):
 
         Args:
             table: The organisation's usable records.
-            before: The model from which the round starts; None for the initial one.
+            before: The model from which the round starts; None in the first round.
         """
 
     def digits(self, totals: encoding.Integers, secret: Secret | None) -> npt.NDArray[np.float64]:
@@ -275,7 +276,7 @@ class Study(ABC):
         """Return the results of a committed model.
 
         Raises:
-            StudyError: It holds no records.
+            StudyError: The model contains no records' totals.
         """
 
 
@@ -301,9 +302,9 @@ def require_records(terms: DataSpec, columns: Iterable[Term], smallest: int) -> 
     """Reject a regression that has fewer records per predictor than the schema's minimum cell size, `least`.
 
     Args:
-        terms: The task's terms. Nothing is rejected before they have initial counts.
+        terms: The task's data specification. Nothing is rejected while it has no initial counts.
         columns: The predictors, without an intercept.
-        smallest: The column of a level counts only if at least this many records have the level.
+        smallest: Minimum number of records that must have a level for its indicator to count as a predictor.
 
     Raises:
         StudyError: FL-DATA-TOO-FEW.

@@ -49,7 +49,7 @@ def digits(totals: Integers, width: int, secret: npt.NDArray[np.uint8] | None = 
 def totals(mean: npt.NDArray[Any], organisations: int, width: int) -> Integers:
     """Decode the combined totals from a committed model, which holds the `mean` of all organisations' digits.
 
-    They are int64 where `width` is at most 8, and Python's integers otherwise.
+    The totals are int64 where `width` is at most 8, and Python's integers otherwise.
     """
     sums = np.rint(mean.astype(np.float64) * organisations).astype(np.int64).reshape(-1, width)
     if width <= _MAX_INT64_DIGITS:

@@ -45,7 +45,7 @@ class Group:
 
     Attributes:
         level: The name of the level, such as "yes"; "" for a number, and for a curve of all people.
-        number: The value of a number, in its unit; None for a level.
+        number: The value to which a numeric column is set, in the column's unit; None for a level.
         estimate: The risk, the mean, or the mean count in one unit of time.
     """
 
@@ -59,14 +59,14 @@ class Comparison:
     """Risks or means at the levels of a column, with the same mix of organisations in each.
 
     Attributes:
-        groups: The reference level first. For a number: its 10th and 90th percentiles, and the median between them if
-            the model has its square.
-        people: How many people the groups are standardised to. Organisations with fewer than half of `least` in a group
-            are not among them.
+        groups: The compared groups, with the reference level first. For a numeric column: its 10th and 90th
+            percentiles, and the median between them if the model has its square.
+        people: How many people the groups are standardised to. An organisation's people are left out if it has fewer
+            than half the minimum cell size in a group.
         difference: The second group minus the first; None unless there are exactly two.
         ratio: The second group divided by the first: a risk ratio or a rate ratio.
         is_adjusted: Whether the groups also have the same mix of the model's other columns.
-        time: For a time to event, the time up to which the risks are.
+        time: For a time to event, the time horizon at which the risks are compared.
     """
 
     groups: tuple[Group, ...]
@@ -94,7 +94,8 @@ class Subgroups:
     Attributes:
         column: The name of that other column.
         comparisons: Each level's name and comparison; empty if too few people contribute.
-        interaction_p: The joint test of the interaction, Holm-corrected if the column in question has several.
+        interaction_p: The joint test of the interaction, Holm-corrected if the compared column has several
+            interactions.
         differences_p: The test of whether the subgroups' differences are equal. For two subgroups, it is below 0.05
             if the interval of the difference of their differences excludes 0.
     """
@@ -113,8 +114,9 @@ class Effect:
         label: As in the results table, such as "age, per 10 years".
         level: The level that is compared; "" for a number.
         against: The level that it is compared with; "" for a number.
-        per: The amount of a number that the estimate is for; 1 for a level.
-        estimate: None if there is none. It has no interval with a penalty, or if `same_outcome` is given.
+        per: The increase in a numeric column that the estimate refers to; 1 for a level.
+        estimate: The ratio or difference; None if it could not be estimated. It has no confidence interval in a
+            penalised regression, or if `same_outcome` is given.
         p: P-value of the coefficient's Wald test.
         unadjusted: The estimate adjusted for the organisation only.
         why: Why there is no estimate; "" if there is one.
@@ -139,16 +141,19 @@ class ColumnFindings:
 
     Attributes:
         name: Name of the column.
-        effects: One for a number or a yes-or-no column, and one for each level but the reference. With an
-            interaction, they are at the mean of the other column.
-        p: The Wald test of all its coefficients, including a square but not "not known"; robust if the errors are.
-        holm_p: The same, Holm-corrected for all columns that have one.
+        effects: The column's effects: one for a numeric or yes-or-no column, or one for each level but the reference.
+            With an interaction, the effects are reported at the mean of the interacting column.
+        p: P-value of the joint Wald test of the column's coefficients, including its square but not its missing-value
+            indicator. The test is robust if the standard errors are.
+        holm_p: `p`, Holm-corrected over all columns that have a p-value.
         has_square: Whether the model has its square.
-        hazards_p: The test of proportional hazards.
-        changes_p: That test and the Wald test together: the sum of both chi-squared values.
+        hazards_p: P-value of the column's test of proportional hazards.
+        changes_p: P-value of the proportional hazards and Wald tests combined, from the sum of their chi-squared
+            values.
         organisations_p: Cochran's Q: whether the organisations' estimates differ. Bonferroni-corrected over levels.
         vif: Its variance inflation factor.
-        comparison: Risks or means at its levels. Only the column in question has their intervals.
+        comparison: Risks or means at its levels. They have confidence intervals only for the column that the question
+            asks about.
     """
 
     name: str
@@ -173,9 +178,10 @@ class Curve:
     """The survival curve of one group: the proportion without the event at each of `Curves.times`.
 
     Attributes:
-        level: As in `Group`.
-        number: As in `Group`.
-        survival: 1 at the first time. The curve of an earlier version may end before the last time.
+        level: The name of the group's level; "" for a numeric column, and for a curve of all people.
+        number: The value to which a numeric column is set, in the column's unit; None for a level.
+        survival: The proportion without the event at each time, starting at 1. The curve of an earlier version may end
+            before the last time.
         at_risk: About how many people were still observed; for a number, how many of all people.
     """
 
@@ -191,8 +197,9 @@ class Curves:
 
     Attributes:
         times: The start, and the end of each step. The curves are known only at these times.
-        curves: The reference level first.
-        is_adjusted: Whether they are adjusted for other columns; if not, those of levels are Kaplan-Meier curves.
+        curves: The curve of each group, with the reference level first.
+        is_adjusted: Whether the curves are adjusted for other columns. Unadjusted curves of a column's levels are
+            Kaplan-Meier curves.
         is_pooled: Whether an earlier version pooled all records, so that differences between organisations can
             distort them.
         early: Both risks at the step before the time horizon at which their difference is furthest from what
@@ -258,14 +265,15 @@ class Findings:
         overall: The risk, mean or rate of all records; None for a time to event.
         coefficients: Number of the regression's coefficients, without intercepts.
         is_robust: Whether standard errors are robust, and clustered by patient if patients have several records.
-        columns: In the order of the model. In a survival analysis, the column whose groups are compared, with the
-            log-rank test as its `p`.
-        about: The name of the column in question: the plan's, or the only one. "" if there is none.
+        columns: The findings about each column, in the order of the model. In a survival analysis, the column whose
+            groups are compared, with the log-rank test as its `p`.
+        about: The name of the column that the question asks about: the one that the plan names, or the model's only
+            column. "" if there is none.
         comparison: Risks or means at the levels of that column, for a time to event at the time horizon. One group
             for a survival curve of all people.
-        subgroups: The same within the levels of another column.
+        subgroups: That comparison within each level of another column.
         joint_p: The joint test of all columns.
-        link_p: The link test: if it is small, an association may not be linear.
+        link_p: P-value of the link test. If it is small, an association may not be linear.
         most_alike: The column with the highest VIF and the one most closely correlated with it.
         curves: Survival curves, for a time to event.
         prediction: AUC and calibration, for a logistic regression.

@@ -42,10 +42,10 @@ class Headline:
 
     Attributes:
         sentence: The result. A list of questions shows only this.
-        people: What follows it: how large the difference is, and how uncertain.
-        numbers: Whose records it is from, and ratios with their intervals.
-        cautions: What it does not show, in sentences that belong to the result itself.
-        checks: How sure it is: sentences, each with whether it supports the result.
+        people: The text after the sentence, which says how large the difference is and how uncertain.
+        numbers: The text that says whose records were analysed, and gives the ratios with their intervals.
+        cautions: Sentences that say what the result does not show. They belong to the result itself.
+        checks: Sentences on how reliable the result is, each paired with whether it supports the result.
         p: The p-value of the planned test, if there is one.
         claims: Whether the sentence states that there is a difference or an association.
         associated: The columns that are associated with the outcome after correction for multiple testing.
@@ -96,7 +96,8 @@ class Analysis(ABC):
     """An analysis as a task or a plan describes it.
 
     A new kind inherits from `Study`, which computes, and from this class, which explains.
-    A kind with several versions names the `Study` of each in `computed_by`. See `fabric-fl docs own-studies`.
+    A kind with several versions returns each version's `Study` class from `computed_by`. See `fabric-fl docs
+    own-studies`.
 
     Args:
         kind: The kind of model.
@@ -107,7 +108,7 @@ class Analysis(ABC):
         defaults: Options that new tasks have unless they say otherwise.
         effect: What its estimates are called, such as "odds ratio"; "" if it has none.
         is_test: Whether it tests for a difference, so that many such questions find one by chance.
-        has_calculator: Whether `calculator` returns one.
+        has_calculator: Whether the analysis offers a calculator that predicts one person's outcome.
         reveals_categories: Whether its totals can reveal how many people an organisation has in each category.
         companion: The position of its table in the paper of another analysis of the same columns: below 0 before that
             analysis's table, above 0 after it, and 0 for none.
@@ -209,7 +210,7 @@ class Analysis(ABC):
         An unanswered question about the table is also a warning, unless the plan requires answers.
 
         Raises:
-            TableError: An answer is missing (FL-DATA-AMBIGUOUS), or it rules the table out (FL-DATA-DESIGN).
+            TableError: An answer is missing (FL-DATA-AMBIGUOUS), or an answer rules the table out (FL-DATA-DESIGN).
         """
         warnings = [*contradictions(table, self.plan)]
         for question in self.table_questions(table):
@@ -225,7 +226,7 @@ class Analysis(ABC):
         """Return the calculator that predicts the outcome of one person from a committed model.
 
         Raises:
-            StudyError: There is none (FL-CALCULATOR).
+            StudyError: The analysis has no calculator (FL-CALCULATOR).
         """
         raise StudyError(
             f"an analysis of the kind {self.kind} has no calculator: it does not predict a person's own outcome",

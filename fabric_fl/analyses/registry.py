@@ -95,7 +95,7 @@ def new_study(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
     """Return the `Study` that computes a new task with these options.
 
     Raises:
-        StudyError: It does not fit the schema.
+        StudyError: The options do not fit the schema.
     """
     if kind not in STUDIES:
         return _added_study(kind, fields, terms)
@@ -109,7 +109,7 @@ def read_study(kind: str, architecture: str, terms: DataSpec) -> Study:
 
     Raises:
         StudyError: There is no such study, or it does not fit the schema.
-        AddedKindError: Another package knows it, which is not installed here.
+        AddedKindError: The kind of analysis comes from a plug-in that is not installed here.
     """
     try:
         fields: dict[str, Any] = json.loads(architecture)

@@ -30,7 +30,7 @@ class Report:
         flow: How many people were available, excluded and analysed, as labels and numbers. Built-in analyses give a
             `Flow`, or nothing if they do not count them.
         people: A regression's baseline characteristics: a label and a summary for each column or level.
-        picture: How a page draws it: ratios, differences, curves or importance; "" for not at all.
+        picture: The chart that a page draws of the results: ratios, differences, curves or importance; "" for none.
         findings: The numbers of a regression or a survival analysis, from which its sentences are made.
     """
 

@@ -35,7 +35,7 @@ class Plan:
         until: The last day on which an organisation can join, as 2026-01-31; "" for no deadline.
         message: The creator's message to the other organisations.
         replaces: The ID of an earlier question that this one corrects. It counts only if both have the same creator.
-        population: The patients that the question is about. Only analyses of the same ones are compared.
+        population: The patients that the question is about. Only analyses of the same population are compared.
         predicts: Whether the question is how likely the outcome is for a new person.
         design: The analyst's answers to the questions in `DESIGN`.
         looks: How often the analysis will be run at most, as more patients arrive; 0 if that is not planned.
@@ -123,6 +123,7 @@ def _parse_impossible_levels(place: Field) -> dict[str, tuple[str, ...]]:
     """Parse a plan's `impossible` field: for each column, the levels in which the outcome cannot occur."""
 
     def level(given: Field) -> str:
+        """Parse the name of one level of a column, which may be yes or no."""
         return next(filter(given.is_text, ("yes", "no")), "") or given.word(_LINE, "the name of a level")
 
     columns = place.named(_LINE, "the name of a column")

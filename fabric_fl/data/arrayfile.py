@@ -38,7 +38,7 @@ class ArrayFile:
         dtype: The array's element type.
 
     Raises:
-        TableError: It is not such a file (FL-DATA-FILE), or it was cut short (FL-DATA-SHAPE).
+        TableError: The file is not a .npy array in C order (FL-DATA-FILE), or was cut short (FL-DATA-SHAPE).
     """
 
     def __init__(self, path: Path) -> None:
@@ -150,7 +150,7 @@ class ArrayWriter:
         row: The shape of a row.
 
     Raises:
-        OSError: It cannot be written.
+        OSError: The file cannot be written.
     """
 
     def __init__(self, path: Path, dtype: np.dtype[Any], row: tuple[int, ...] = ()) -> None:
@@ -191,6 +191,7 @@ def _header(dtype: np.dtype[Any], shape: tuple[int, ...]) -> bytes:
     descr = to_descr(dtype)
 
     def text(rows: int) -> bytes:
+        """Return the dictionary text of an .npy header for an array with this many rows."""
         fields = {"descr": descr, "fortran_order": False, "shape": (rows, *shape[1:])}
         return repr(fields).encode()
 

@@ -112,7 +112,7 @@ class Question:
         key: What the answer is about, such as `hidden-rows`, or the column whose unit is asked for.
         choices: The possible answers, each with its meaning.
         option: The option that takes the answer: answer, unit, sheet, decimal, dates or population.
-        assumed: The answer by which the table is read until its owner answers; "" if it is rejected until then.
+        assumed: The answer by which the table is read until its owner answers; "" if the table is rejected until then.
     """
 
     text: str

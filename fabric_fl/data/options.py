@@ -30,7 +30,8 @@ def column_of(meaning: str) -> str:
 def split_pair(text: str, *, at_first: bool = False) -> tuple[str, str]:
     r"""Return both sides of an option's last `=`, or of its first. `\=` is an equals sign within a name.
 
-    With `at_first`, the right side keeps its backslashes, because it is split again.
+    With `at_first`, the text is split at its first `=`, and the right side keeps its backslashes so that the caller can
+    split it again.
     """
     positions = [match.start() for match in re.finditer(r"(?<!\\)=", text)]
     if not positions:
@@ -167,6 +168,7 @@ class ReadingOptions:
         """Return the options without any that concern these columns."""
 
         def rest(given: Mapping[str, T]) -> dict[str, T]:
+            """Return a mapping by column name without the entries of the removed columns."""
             return {name: value for name, value in given.items() if name not in columns}
 
         left = {
@@ -191,6 +193,7 @@ class ReadingOptions:
             return {names.get(name, name): value for name, value in given.items()}
 
         def key_of(key: str) -> str:
+            """Return an answer's key with the column name in it replaced by the column's new name."""
             return names.get(_column_of_key(key), _column_of_key(key)) + key.removeprefix(_column_of_key(key))
 
         return replace(

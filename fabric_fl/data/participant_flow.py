@@ -224,7 +224,7 @@ class OwnFlow:
 
     Attributes:
         analysed: People with a record in the analysis.
-        records: Their records in it.
+        records: The number of analysed records.
         exclusions: One count for each possible reason, also if it is 0.
         excluded_with_outcome: How many of the excluded people had the outcome; 0 unless it is yes or no.
     """
@@ -256,6 +256,7 @@ class OwnFlow:
         count = int(people.max(initial=-1)) + 1
 
         def having(records: Mask) -> Mask:
+            """Return a mask of the people who have at least one of the given records."""
             return np.bincount(people[records], minlength=count) > 0
 
         excluded, impossible = ~having(analysed), impossible or {}

@@ -61,6 +61,7 @@ def keyed_uniform(key: bytes) -> KeyedUniform:
     """Return the keyed random function (HMAC-SHA256) for an organisation's private key."""
 
     def uniform(label: str) -> float:
+        """Return a pseudo-random number from 0 to below 1 that depends only on the key and the label."""
         digest = hmac.digest(key, f"fabric-fl/count\n{label}".encode(), "sha256")
         return int.from_bytes(digest[:6], "big") / 2**48
 

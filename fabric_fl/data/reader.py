@@ -103,8 +103,8 @@ class Examination:
         problems: Errors that prevent the table from being used.
         notes: Notes and warnings for the table's owner, whether it could be read or not.
         unfit: Numbers of the rows with an invalid cell, if the other rows can still be used.
-        questions: Questions for the owner to answer before the table is used. A program that cannot ask reads it
-            anyway.
+        questions: Questions for the owner to answer before the table is used. A program that cannot ask the owner reads
+            the table anyway.
     """
 
     table: Table | None
@@ -124,7 +124,7 @@ def read_table(data: Any, schema: Schema, options: ReadingOptions | None = None,
         folder: A folder for the table's values, so that it may have any size; None to read it into memory.
 
     Raises:
-        TableError: It does not fit the schema. The message says where, and quotes no value.
+        TableError: The table does not fit the schema. The message says where, and quotes no value.
     """
     return _table_or_raise(examine(data, schema, options, folder))
 
@@ -213,7 +213,7 @@ def with_earlier_options(
         usual: The options for earlier tables. They apply to the headers and columns that this table has, too.
 
     Raises:
-        TableError: It is not a table, or too large.
+        TableError: The data is not a table, or is too large.
     """
     chosen = reading or ReadingOptions()
     if usual is None:
@@ -289,7 +289,7 @@ def layouts_of(
         any_size: Whether a text file may exceed the size limit for reading into memory.
 
     Raises:
-        TableError: It is not a table.
+        TableError: The data is not a table.
     """
     if not isinstance(data, str | Path):
         layout = data if isinstance(data, Layout) else frame_layout(data)

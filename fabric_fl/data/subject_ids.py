@@ -135,7 +135,7 @@ def group_line(header: str) -> str:
 class GroupCells:
     """Converts the cells of a patient or machine ID column to fingerprints.
 
-    The same patient has the same fingerprint in every file, also where a spreadsheet made 17 or 17.0 of 0017.
+    The same patient has the same fingerprint in every file, even if a spreadsheet turned the ID 0017 into 17 or 17.0.
 
     Args:
         missing: Folded words that mean a missing ID.

@@ -25,7 +25,8 @@ class Table:
 
     Attributes:
         schema: The schema with which the file was read.
-        values: By column, one integer per record, encoded as `Block` describes. A packed folder's are read on demand.
+        values: By column, one integer per record, encoded as `Block` describes. The values of a packed folder are read
+            on demand.
         rows: Each record's row number in the file, as a spreadsheet counts.
         notes: Messages for the owner about how the table was read. They quote no values.
         doubts: The notes that warn of values that may be wrong.

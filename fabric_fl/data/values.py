@@ -23,7 +23,8 @@ class Block:
         values: One value per row; `missing_in(values)` for a missing one.
         misfits: A mask of the cells that are invalid under the schema; None if there are none.
         outside: A mask of the implausible numbers, which count as missing; None if there are none.
-        unclear: A mask of the cells that another decimal mark makes another plausible number; None if there are none.
+        unclear: A mask of the cells that would be a different plausible number with the other decimal mark; None if
+            there are none.
         rounded: The original values of the numbers that rounding changed; None if it changed none.
     """
 

@@ -61,8 +61,8 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
 def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:
     """Return whether counting can be skipped: a network needs only the scaling of numbers, and the schema gives it.
 
-    A schema without numbers needs no scaling. Its columns are still counted, for people to read, unless the task
-    promises differential privacy.
+    A schema without numbers needs no scaling. Such a schema's columns are still counted, for people to read, unless the
+    task promises differential privacy.
     """
     if not kind_of(draft.spec["model"]["kind"]).metrics:
         return False

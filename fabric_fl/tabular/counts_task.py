@@ -88,7 +88,7 @@ def totals_of(model: ModelBlob, organisations: int, schema: Schema) -> Counts:
     """Decode the combined histogram of each column from a counting task's committed model.
 
     Raises:
-        ModelError: It is not such a model.
+        ModelError: The model does not hold the counts of this schema's columns.
     """
     arrays = model.tensors.arrays()
     if len(arrays) != 1 or arrays[0].shape != (sum(width(column) for column in schema.columns),):
@@ -108,8 +108,8 @@ class CountsTrainer:
     Counts that were sent once are sent again, even after records were added: the difference would reveal those records.
 
     Args:
-        trainer: The trainer whose table is counted. One that was given arrays cannot take part, because zeros would be
-            mistaken for the organisation's counts.
+        trainer: The trainer whose table is counted. A trainer that was given arrays cannot take part, because zeros
+            would be mistaken for the organisation's counts.
         private: The organisation's private folder, where its counts are kept.
     """
 

@@ -217,7 +217,8 @@ class OwnTable:
     def _as_first_read(self, whole: Table) -> Table:
         """Return the table as read with the schema of its first split, so that the same records are held out again.
 
-        Patients and machines are chosen by their own fingerprint, whatever the other columns are.
+        A table with a patient or machine ID is returned unchanged, because its held-out records are chosen by that ID
+        alone.
         """
         can_read_again = isinstance(self._data, str | Path) or hasattr(self._data, "columns")  # a cursor is read once
         if self.first is None or whole.schema.group is not None or not can_read_again:

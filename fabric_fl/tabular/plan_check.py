@@ -28,7 +28,7 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
     """Refuse a task that differs from the plan to which this organisation agreed, or whose last day to join is over.
 
     Raises:
-        PlanError: FL-PLAN-CHANGED names what differs; FL-PLAN-LAPSED.
+        PlanError: The task differs from the plan (FL-PLAN-CHANGED), or the last day to join is over (FL-PLAN-LAPSED).
     """
     terms = None if task.data is None else DataSpec.from_text(task.data)
     if terms is None:

@@ -23,7 +23,8 @@ class Feature:
 
     Attributes:
         level: For a category, the index of the indicated level.
-        cells: For a number, the last cell of the initial counts in each bin but the last.
+        cells: For a numeric column, the index of the cell of its initial histogram at which each bin ends. The last bin
+            has no entry.
     """
 
     column: Column

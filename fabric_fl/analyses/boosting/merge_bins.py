@@ -11,7 +11,7 @@ def merge_small_bins(histograms: Integers, least: int) -> Integers:
     """Merge neighbouring bins until each has enough records, and put each merged sum in the bin nearest its mean.
 
     Args:
-        histograms: Sums per bin, `[…, bins, sums]`, of which the third is the number of records.
+        histograms: Sums per bin, `[…, bins, sums]`, where the third sum is the bin's number of records.
         least: Minimum number of records in a bin that is not empty.
     """
     if least <= 1:

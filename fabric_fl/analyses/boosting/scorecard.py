@@ -26,9 +26,9 @@ class Scorecard:
     Attributes:
         target: The outcome column.
         features: The binned features.
-        added: What each bin of each feature adds, `[features, bins]`.
-        base: What is added for every record.
-        center: With `scale`, turns a sum into the target's unit or into points.
+        added: The amount that each bin of each feature adds to a record's score, `[features, bins]`.
+        base: The score with which every record starts.
+        center: The offset in `score * scale + center`, which converts a score to the target's unit or to points.
     """
 
     target: Column

@@ -85,9 +85,9 @@ class Trees(Study):
 
     The features are the `columns`, by default all. Each number is divided into at most `bins` bins.
 
-    No bin of an organisation's histogram describes fewer than `least` records. In a `strict` task, the default for new
-    ones, the same groups of `least` records stay together in all histograms. Otherwise the difference of two histograms
-    can disclose smaller groups.
+    No bin of an organisation's histogram describes fewer than `least` records. In a `strict` task, which new tasks are
+    by default, the same groups of `least` records stay together in all histograms. Otherwise the difference of two
+    histograms can disclose smaller groups.
     """
 
     options = COLUMNS | {
@@ -480,6 +480,6 @@ def trees_mismatch_error() -> StudyError:
 def without_privacy(terms: DataSpec) -> DataSpec:
     """Return the data specification with a minimum cell size of 1, which turns off the merging of small bins.
 
-    It is used for local trees and for comparison with other programs.
+    The result is used to grow trees on one organisation's data, and to compare trees with those of other programs.
     """
     return replace(terms, schema=replace(terms.schema, least=1))

@@ -73,6 +73,7 @@ def _tree(study: Trees, grown: Ensemble, tree: int, values: npt.NDArray[np.float
     conditions: list[float] = []
 
     def add(parent: int, level: int, node: int) -> int:
+        """Append a node and its descendants to XGBoost's node arrays, and return the node's index."""
         while level < study.depth and not grown.splits[tree, (1 << level) - 1 + node]:
             level, node = level + 1, 2 * node
         place = len(left)

@@ -14,13 +14,15 @@ from fabric_fl.data.values import missing_in
 def one_per_patient(table: Table, by: str, stop: str | None = None) -> Table:
     """Return one record for each patient in each group.
 
-    A number is the mean of the patient's values, and a level the first that is known. If records are periods, a number
-    is the first that is known, too. The outcome is yes if it is in any record.
+    A numeric column gets the mean of the patient's values, and any other column the first known value. If records are
+    successive periods, numeric columns also get the first known value. A yes-no outcome is yes if any of the patient's
+    records has yes.
 
     Args:
         table: Records with a value of `by`.
-        by: The column whose levels are the groups. Unless it is the outcome, a patient can be in several.
-        stop: The column with the end of each period, of which the last is taken.
+        by: The column whose levels are the groups. Unless this column is the outcome, a patient can be in several
+            groups.
+        stop: The column with the end of each period. The patient's record gets the latest end.
     """
     people, schema = table.by_group(), table.schema
     if people.max(initial=-1) + 1 == len(table):

@@ -27,7 +27,7 @@ def first_ends(terms: DataSpec, column: Number) -> list[int]:
 def next_ends(ends: Sequence[int], people: Sequence[int]) -> list[int]:
     """Refine a histogram's boundaries into at most `CELLS` cells with about equally many people.
 
-    A value that many people have gets its own cell, and the ranges without people at both sides get theirs.
+    A value that many people have gets its own cell, and so do the empty ranges below and above all people's values.
 
     Args:
         ends: Ends of the cells that were counted.

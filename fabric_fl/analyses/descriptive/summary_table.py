@@ -29,7 +29,8 @@ class SummaryCounts:
         design: The encoding of these columns as numeric variables.
         records: The number of records.
         verdicts: Status of each variable; only kept ones are summed.
-        lacking: For each column, the number of missing values, rounded to a multiple of three; 0 only if none is.
+        lacking: For each column, the number of missing values, rounded to a multiple of three; 0 only if no value is
+            missing.
         filled: For each column, whether so few values are missing that the mean replaces them.
         together: For each pair of columns, whether their joint sums may be published, `[columns, columns]`.
     """
@@ -108,8 +109,9 @@ def _records(counts: SummaryCounts, numbers: Float64) -> Iterator[dict[str, Any]
 def summed_rows(counts: SummaryCounts) -> list[dict[str, Any]]:
     """Return for each table row the position of its sums and of its count of missing values, for the browser.
 
-    `place` is the index of its variable, with `sign` -1 if that variable indicates the other of two levels. The largest
-    level of a category has no variable: its proportion is the remainder of the levels in `base`.
+    In each dict, `place` is the index of the row's variable, and `sign` is -1 if that variable indicates the other of
+    two levels. The largest level of a category has no variable: its proportion is 1 minus the proportions of the other
+    levels, whose indices are in `base`.
     """
     rows: list[dict[str, Any]] = []
     for index, column in enumerate(counts.columns):

@@ -36,10 +36,10 @@ class Table1Totals:
         terms: The task's terms.
         by: The column whose levels are the groups.
         columns: The columns that are described.
-        values: Each number with None, and each other column with each of its levels.
+        values: The described values as (column, level) pairs: one per level, or one with None for a numeric column.
         is_of_patients: Whether patients were counted; earlier versions counted records.
         sizes: How many people each group has, rounded.
-        publishable: Whether a group has enough people with a value for it to be published, `[groups, values]`.
+        publishable: Whether each table cell describes enough people to be published, `[groups, values]`.
         moments: For each number and group, the count, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
         counts: How many of each group have each level, `[groups, values]`; 0 for numeric columns.
         cells: For each number and group, the rounded count in each cell, `[numbers, groups, cells]`.
@@ -266,6 +266,7 @@ def _fisher(counts: Float64) -> float:
     yes, here = round(float(counts[:, 0].sum())), round(float(counts[0, 0]))
 
     def likely(number: int) -> float:
+        """Return the hypergeometric log-probability that `number` people of the first group have yes."""
         return _log_binomial(first, number) + _log_binomial(second, yes - number) - _log_binomial(first + second, yes)
 
     limit = likely(here) + 1e-7

@@ -82,7 +82,7 @@ def select_records(
     Raises:
         DataError: The table does not fit, or has changed since the study began (FL-DATA-CHANGED), or would differ from
             an earlier study in a few patients (FL-DATA-EARLIER).
-        TableError: A question about the table has no answer, or one that rules the table out.
+        TableError: A question about the table is unanswered, or its answer rules the table out.
         SamePatientsError: The data manager has to say whether the table holds patients of another population.
     """
     study, studies = study_of(task), studies or DifferencingGuard(private)

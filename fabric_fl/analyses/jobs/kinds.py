@@ -73,7 +73,7 @@ def kind_of_analysis(name: str, added: Any = None) -> Kind | None:
 
     Args:
         name: The kind's name in tasks.
-        added: What the entry point of another package leads to; None for the analyses of fabric-fl.
+        added: The object that a plug-in's entry point loads; None for a built-in analysis.
     """
     if name in LINKED:
         return _LINKED

@@ -163,7 +163,7 @@ def describe_linked(request: ModelRequest) -> ModelDescription:
     """Return the model description, with an all-zero initial model, for a linked regression in a task file.
 
     Raises:
-        StudyError: It does not fit the schema.
+        StudyError: The regression's options do not fit the schema.
     """
     if request.terms is None or request.terms.crossing is None:
         raise StudyError("the task file does not say which organisation holds each column", code="FL-TASK-CROSSING")

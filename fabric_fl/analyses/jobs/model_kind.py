@@ -50,7 +50,7 @@ def requested_study(kind: str, options: Mapping[str, Any], terms: DataSpec, orga
     """Return the analysis that a task file or a plan asks for, with the defaults of new tasks.
 
     Raises:
-        StudyError: It does not fit the schema.
+        StudyError: The analysis's options do not fit the schema.
     """
     defaults = analysis_class(kind).defaults if kind in STUDIES else {}
     return new_study(kind, {**defaults, **options, "organisations": organisations}, terms)
@@ -115,7 +115,7 @@ def committed_numbers(model: ModelBlob) -> Model:
     """Return an analysis's committed model as a flat vector of encoded totals.
 
     Raises:
-        StudyError: It is the initial one (FL-MODEL-EMPTY).
+        StudyError: The model is the initial one, which holds no totals (FL-MODEL-EMPTY).
     """
     numbers = numbers_of(model)
     if numbers is None:

@@ -33,9 +33,10 @@ logger = logging.getLogger(__name__)
 class SumsTrainer:
     """A trainer that sends an organisation's totals as its update, for every kind of `Study`.
 
-    The same call sends the same bytes, also after a restart, because their secret part follows from a key in the
-    private folder. The records stay the same for the whole task, because the difference of two rounds would reveal
-    those that changed. Which records are included also depends on earlier analyses: see `DifferencingGuard`.
+    The same call sends the same bytes, also after a restart, because the randomness in the encoded totals is derived
+    from a key in the private folder. The records stay the same for the whole task, because the difference of two rounds
+    would reveal any records that changed. Which records are included also depends on earlier analyses: see
+    `DifferencingGuard`.
 
     Args:
         trainer: The trainer whose table is read. A trainer that was given arrays has no table.
@@ -62,7 +63,7 @@ class SumsTrainer:
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
         """Return the version number of the organisation's table, for the check against differencing attacks.
 
-        It grows when enough patients are new or have new values; see `DifferencingGuard.number`.
+        The number increases when enough patients are new or have new values; see `DifferencingGuard.number`.
 
 
         """
@@ -73,7 +74,8 @@ class SumsTrainer:
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Compute the organisation's totals for this round, and return them encoded as a model update.
 
-        Like any update, it is initial minus final weights; the final weights are the totals' digits.
+        Like any update, the result is the initial minus the final weights. Here the final weights are the base-256
+        digits of the totals.
         """
         self.check(task, model)
         self._begin(task)

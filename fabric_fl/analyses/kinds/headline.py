@@ -245,7 +245,8 @@ class _OneColumn:
     def _is_clear(self, second: float) -> bool:
         """Return whether the planned test and a second test are jointly significant at a fifth of the usual level.
 
-        Each further test at 0.05 would add 5 false claims in 100 analyses. This adds fewer than 1.
+        Judging the second test by itself at 0.05 would add 5 false claims per 100 analyses. The joint test adds fewer
+        than 1.
         """
         chi_squared = sum(NormalDist().inv_cdf(max(p, 1e-300) / 2) ** 2 for p in (self.p, second))
         return math.exp(-chi_squared / 2) < self.wording.limit / 5

@@ -40,7 +40,7 @@ class Regression(ComparativeAnalysis):
 
     Attributes:
         name: Name of the method in a paper.
-        study: The class that computes tasks with a version `v`.
+        study: The `Study` class that computes the tasks whose options include the version `v`.
         sandwich: The name of its robust standard errors.
     """
 
@@ -263,7 +263,7 @@ class Logistic(Regression):
     def check_design(self) -> None:
         """Raise `StudyError` if the plan says that follow-up times differ, so that risks cannot be compared.
 
-        If it says that they are equal, a follow-up time among the predictors is rejected too.
+        If the plan says that follow-up times are equal, a follow-up time among the predictors is rejected too.
         """
         is_same = self.plan.design.get(SAME_LENGTH)
         if is_same is False:

@@ -80,6 +80,7 @@ def both_ways(name: str, ratio: Estimate) -> str:
     least = next((places for places in range(2, _MAX_DECIMALS) if high - low >= 3 * 10.0**-places), 2)
 
     def shown(number: float) -> str:
+        """Format a ratio or one of its confidence limits, without decimals from 100 upwards."""
         return f"{number:,.{0 if number >= 100 else max(least, _decimals(number, 2))}f}"
 
     interval, inverse = f"{shown(low)} to {shown(high)}", f"{shown(1 / value)}, {shown(1 / high)} to {shown(1 / low)}"
@@ -95,7 +96,7 @@ class Scale:
         decimals: The decimals of means.
         unit: What follows a mean, with a space before it.
         less: The word for a difference below 0.
-        more: The word for one above 0.
+        more: The word for a difference above 0.
     """
 
     base: int = 0
@@ -108,13 +109,14 @@ class Scale:
     def of_risks(cls, risks: Sequence[float], difference: Estimate | None = None, *, is_shown: bool = False) -> Self:
         """Return the scale for wording risks as "n in 100" or "n in 1,000", with the smallest suitable denominator.
 
-        Each risk is then at least 5, and no end of an interval that excludes 0 is rounded to 0.
+        A denominator is suitable if each non-zero risk is at least 5 in it, and no end of an interval that excludes 0
+        is rounded to 0.
 
         Args:
             risks: The risks that are shown together.
-            difference: The difference of the two, if its interval is shown.
-            is_shown: Whether the difference itself is shown. The base is then ten times as large if only that makes it
-                the difference of the rounded risks.
+            difference: The difference between two risks, if its confidence interval is shown.
+            is_shown: Whether the difference itself is shown. If so, the next larger denominator is chosen when only
+                that makes the rounded difference equal the difference of the rounded risks.
         """
         smallest, end = min((risk for risk in risks if risk > 0), default=1.0), _nearer_end(difference)
         suitable = [base for base in _BASES if round(base * smallest) >= 5 and (not end or round(base * end))]

@@ -227,7 +227,7 @@ class Regression(Study):
         """Solve for the coefficients and their covariance, from the combined sums in a committed model.
 
         Raises:
-            StudyError: It holds no sums, as the initial one.
+            StudyError: The model holds no sums, for example because it is the initial model.
         """
         numbers = encoding.from_steps(encoding.totals(model, self.organisations, self.width), _BITS)
         columns, linked = len(self.predictors), self._predictor_count_with_link
@@ -344,6 +344,7 @@ class Regression(Study):
         counts = self.terms.counts
 
         def value(factor: Factor) -> float:
+            """Return a factor's value for the average patient: a number's centre, or an indicator's proportion."""
             if factor.kind == "number":
                 return factor.center if in_units else 0.0
             total = 0 if counts is None else sum(counts[factor.column.name])

@@ -86,7 +86,7 @@ class Survival(Study):
         """Return the combined counts, `[group, step, (event, censored)]`.
 
         Raises:
-            StudyError: There are none.
+            StudyError: The model holds no counts.
         """
         totals = encoding.totals(model, self.organisations, self.width).reshape(len(self.groups), self.steps, 2)
         if not totals.any():

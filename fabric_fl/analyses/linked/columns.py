@@ -33,7 +33,7 @@ class LinkedDesign:
     Args:
         kind: `linear` or `logistic`.
         fields: The options of the task's model: `columns` and `reference`.
-        terms: The task's data specification, with its `crossing`.
+        terms: The task's data specification, whose `crossing` says which organisation holds each column.
 
     Attributes:
         fields: The options as the task's record stores them.

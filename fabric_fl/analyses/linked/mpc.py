@@ -183,10 +183,14 @@ class Exchange:
         names = {pair: "{}.{}{}".format(name, *others(*pair)) for pair in PAIRS}
 
         def locked(pair: tuple[int, int], full: str) -> UInt64 | None:
+            """Return the mask that hides a message from the party `hidden`; None if the message needs no mask."""
             return self.masked("lock", hidden, full, shape) if hidden in pair and hidden is not None else None
 
         def reader(pair: tuple[int, int], full: str) -> Callable[[UInt64], None]:
+            """Return a callback that unmasks a received message and adds it to the sum that is being revealed."""
+
             def read(message: UInt64) -> None:
+                """Unmask a received message, and add it to the sum that is being revealed."""
                 lock = locked(pair, full)
                 np.add(total, message if lock is None else message - lock, out=total)
 
@@ -217,6 +221,7 @@ def product_terms(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
     """
 
     def terms(i: int, j: int) -> UInt64:
+        """Return the part of the secret-shared matrix product that the shares `i` and `j` contribute."""
         a, b, c, d = held_share(x, i), held_share(x, j), held_share(y, i), held_share(y, j)
         if (i, j) == (0, 3):
             return a @ d.T + b @ (c + d).T
@@ -234,6 +239,7 @@ def elementwise_terms(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int
     """
 
     def terms(i: int, j: int) -> UInt64:
+        """Return the part of the secret-shared sums of products that the shares `i` and `j` contribute."""
         a, b, c, d = held_share(x, i), held_share(x, j), held_share(y, i), held_share(y, j)
         products = a * d + b * c
         if j == i + 1:

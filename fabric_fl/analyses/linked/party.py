@@ -216,6 +216,7 @@ class Party:
         )
 
         def pad(key: int, other: int) -> UInt64:
+            """Return the one-time pad that encrypts a key in transit between this party and the party `other`."""
             return stream(secrets[party_round.names[other]], f"key/{key}", (4,))
 
         for key in PARTIES:
@@ -237,6 +238,7 @@ class Party:
         """Return a callback that decrypts a received key with a one-time pad and stores it."""
 
         def read(message: UInt64) -> None:
+            """Decrypt a received key with its one-time pad, and store the key."""
             self._keys[key] = (message ^ pad).astype("<u8").tobytes()
 
         return read
@@ -264,6 +266,7 @@ class Party:
             elif self._me in judges:
 
                 def read(message: UInt64, reader: int = reader, name: str = name) -> None:
+                    """Unmask a received list of hashed identifiers, and store it under the message's name."""
                     lists[name] = message - exchange.masked("lock", reader, name, message.shape)
 
                 exchange.expect(name, (-1, rules, 2), read)
@@ -309,6 +312,7 @@ class Party:
             else:
 
                 def read(message: UInt64, other: int = other) -> None:
+                    """Store the received positions of the records that match between two holders."""
                     pairs[other] = message
 
                 exchange.expect(name, (-1, 2), read)
@@ -358,6 +362,7 @@ class Party:
                 authors = others(holder, party)
 
                 def taken(holder: int = holder, party: int = party) -> UInt64:
+                    """Return one share of a holder's columns, restricted to the linked people in their common order."""
                     return held_share(all_records[holder], party)[:, orders[holder][places[holder]]]
 
                 exchange.share(f"columns{holder}", (authors[0], authors[1]), shape, taken, own[holder])
@@ -439,6 +444,7 @@ class Party:
                 authors = others(i, j)
 
                 def crossed(i: int = i, j: int = j, curve: Parts = curve) -> UInt64:
+                    """Return the cross terms of the shares `i` and `j` in the product of predictors and weights."""
                     return held_share(inputs, i) * held_share(curve, j) + held_share(inputs, j) * held_share(curve, i)
 
                 exchange.share("wx", (authors[0], authors[1]), (width, self._people), crossed, weighed)
@@ -475,6 +481,7 @@ class Party:
                 authors = others(i, j)
 
                 def sums(i: int = i, j: int = j) -> UInt64:
+                    """Return each person's sum of the Fourier series terms that the shares `i` and `j` contribute."""
                     products = (held_share(block, i) * held_share(block, j) for block in halves)
                     people: list[UInt64] = [each.sum(axis=0, dtype=np.uint64) for each in products]
                     return np.concatenate(people)[np.newaxis]
@@ -486,7 +493,8 @@ class Party:
     def _halves(self, exchange: Exchange, name: str, angle: Parts, bits: int, *, weighed: bool) -> list[Parts]:
         """Secret-share the sines and cosines from which the logistic function's Fourier series is evaluated.
 
-        Each person's angle is a sum of two parts, and the waves of both are shared. The shares are returned by block of
+        The series' argument is each person's linear predictor, expressed as an angle. That angle is the sum of two
+        halves, each known to two parties, who share its sines and cosines. The result has the shares for each block of
         people.
         """
         blocks: list[Parts] = []
@@ -498,6 +506,7 @@ class Party:
             for authors, (one, other) in (((2, 3), (0, 1)), ((0, 1), (2, 3))):
 
                 def table(one: int = one, other: int = other, people: slice = people) -> UInt64:
+                    """Return the sines and cosines of one half of the angle, for a block of people."""
                     half = (held_share(angle, one) + held_share(angle, other))[people]
                     return waves(half, self._period, bits, slope=weighed, turned=one == 2)
 
@@ -515,6 +524,7 @@ class Party:
             if party != self._me or self._input is None:
 
                 def read(message: UInt64, party: int = party) -> None:
+                    """Store another party's bound on the size of its part of the linear predictor."""
                     reaches[party] = int(message[0])
 
                 exchange.expect(name, (1,), read)

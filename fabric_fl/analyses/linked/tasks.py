@@ -25,7 +25,7 @@ def design_of(kind: str, architecture: str, data: str | None) -> LinkedDesign:
     """Return the regression that a task's record describes.
 
     Raises:
-        StudyError: It describes none.
+        StudyError: The record does not describe a valid linked regression.
     """
     try:
         return LinkedDesign(kind.removeprefix(KIND), json.loads(architecture), DataSpec.from_text(data or ""))

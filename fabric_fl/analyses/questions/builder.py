@@ -62,7 +62,7 @@ class CandidateColumn:
         line: Preview of how the column was read.
         label: Name of the column in the question and the result.
         is_used: Whether the question uses it.
-        is_fixed: Whether the kind of question decides that.
+        is_fixed: Whether the kind of question decides if the column is used, so that the analyst cannot.
         units: The units among which the analyst can choose; none if the table names the unit.
     """
 
@@ -88,7 +88,7 @@ class InterpretedQuestion:
         schema: Text of the schema file; empty while a point is open. This and the following attributes name columns by
             their labels.
         reading: How the analyst's table is read with that schema.
-        model: The kind of model that answers, and its options.
+        model: The kind of model that answers the question, and its options.
         plan: The plan, as far as it follows from the question.
         detectable: The smallest difference that would be detected, in sentences; empty if it is unknown.
         advice: A warning that the question has too many columns; empty if it does not.
@@ -150,7 +150,7 @@ def understand(
             be readable with only the schema, and columns with values that do not fit are excluded.
 
     Raises:
-        TableError: It is not a table, or nothing can be asked about it.
+        TableError: The file is not a table, or no question can be asked about its columns.
     """
     return _QuestionBuilder(path, Columns(path, form, keeps_reading=keeps_reading), history).run()
 
@@ -373,7 +373,7 @@ def _control(table: Table, form: QuestionForm) -> OpenQuestion | None:
 def _horizon(table: Table, form: QuestionForm) -> OpenQuestion:
     """Return the form question that asks after how long the groups' risks are compared.
 
-    It offers only times for which a third of the people were followed.
+    The question offers only times for which a third of the people were followed.
     """
     column = table.schema.column(form.time)
     times = column.numbers(table.values[form.time][table.given(form.time)])
@@ -416,7 +416,7 @@ def task_file(
     """Return the YAML text of the task file for an analyst's question. It refers to `schema.yaml` beside it.
 
     Args:
-        understood: A question with a schema.
+        understood: The draft question, whose open points are settled so that it has a schema.
         trainers: MSP IDs of all organisations that are asked, including the analyst's.
         is_taken: Returns whether a task with this ID exists.
         until: The last day on which an organisation can join.

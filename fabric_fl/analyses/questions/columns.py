@@ -55,7 +55,7 @@ class LeftOut:
 
     Attributes:
         header: Its header.
-        why: The reason; for dates, what is counted from them.
+        why: Why the column is left out; for a column of dates, what is computed from the dates instead.
         kind: date, identifies or text.
     """
 
@@ -81,7 +81,7 @@ class Columns:
         labels: By name, what each column is called in the question.
 
     Raises:
-        TableError: It is not a table, or nothing can be asked about it.
+        TableError: The file is not a table, or no question can be asked about its columns.
     """
 
     def __init__(self, path: Path, form: QuestionForm, *, keeps_reading: bool) -> None:

@@ -51,15 +51,15 @@ class QuestionForm:
         used: The columns of the question; None lets the program choose.
         trial: yes, no or unknown: whether the column that is asked about was randomised.
         control: If that column is a category, the group with which the others are compared.
-        design: The answers to the other questions about the study's design. Their key is the question in words, so that
-            none counts for other columns.
+        design: The answers to the other questions about the study's design. Each is keyed by the question's text, so
+            that an answer is not reused when other columns are chosen.
         trees: Whether boosted trees predict.
         time: The column with the time until the outcome.
         at: The time at which the groups are compared, in that column's unit; empty lets the follow-up decide.
         since: The header of the date from which that time is counted.
-        until: The header of the date until which it is counted.
+        until: The header of the date until which that time is counted.
         born: The header of the date from which the age is counted; "-" if no age is counted.
-        aged: The header of the date at which it is counted.
+        aged: The header of the date at which the age is counted.
         kinds: By column, what it is: yes-no, number, category or date.
         ranges: By column, the lowest and highest plausible value.
         labels: By column, its name in the question and the result.
@@ -67,9 +67,9 @@ class QuestionForm:
         population: The ID of the earlier population that the patients belong to, or `populations.NEW`.
         patients: What the patients of a new population are called.
         replaces: The ID of the question that this one corrects.
-        earlier: By column, its `kind`, `unit`, `low` and `high` in that question. They apply unless the analyst or the
-            new table says otherwise.
-        looks: How often the analysis will be run at most, if that question has planned it.
+        earlier: By column, its `kind`, `unit`, `low` and `high` in the corrected question. These values apply unless
+            the analyst or the new table says otherwise.
+        looks: How often the analysis will be run at most, if the corrected question planned repeated runs.
     """
 
     kind: str = ""
@@ -114,7 +114,7 @@ class QuestionForm:
     def correcting(cls, question: str, terms: DataSpec) -> QuestionForm:
         """Return a form prefilled from an earlier question, so that the analyst can submit a corrected version.
 
-        What the plan does not record is asked again.
+        Answers that the earlier question's plan does not record are left empty, so the analyst is asked again.
         """
         schema, plan = terms.schema, terms.plan or Plan("")
         names = {column.name: next(iter(column.aliases), column.name) for column in schema.columns}

@@ -35,9 +35,9 @@ class Patients:
     """The patient population of a question, with the points that the analyst must decide about it.
 
     Attributes:
-        needs: What the analyst is asked about them.
+        needs: The questions that the analyst is asked about the population.
         population: The chosen population; None until the analyst has answered.
-        reading: The table's reading options, with the answers that follow for the data manager.
+        reading: The table's reading options, with any answers about shared patients that the analyst's choice implies.
     """
 
     needs: Sequence[OpenQuestion]
@@ -48,7 +48,7 @@ class Patients:
 def patients(path: Path, schema: Schema, reading: ReadingOptions, form: QuestionForm, history: History) -> Patients:
     """Return the patient population that the analyst chose for a question, and what is still to be decided.
 
-    Tables of earlier questions only give a hint.
+    A comparison with the tables of earlier questions may propose a population, but only the analyst chooses one.
     """
     known = {each.id: each for each in history.populations}
     needs, chosen, is_proposed = [], NEW, False

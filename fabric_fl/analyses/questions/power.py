@@ -84,7 +84,8 @@ def _values(table: Table, column: Column) -> Float64:
 def _difference(model: str, size: float, outcomes: Float64, target: Column) -> str:
     """Convert a regression coefficient to a difference in the outcome as text, such as "5 in 100" or "1.2 kg".
 
-    The two groups lie on either side of the overall mean, and their coefficients are `size` apart.
+    The difference is between two hypothetical groups whose linear predictors lie `size` / 2 below and above that of the
+    mean outcome.
     """
     mean, ratio = float(outcomes.mean()), math.exp(min(size, 20.0) / 2)
     if isinstance(target, Number):

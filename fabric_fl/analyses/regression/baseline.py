@@ -86,7 +86,7 @@ class _ColumnSummary:
     def _number(self, terms: Sequence[Term], records: int) -> str:
         """Return "mean (standard deviation)" of a numeric column's known values, as text for the baseline table.
 
-        Missing values count as 0 in the totals.
+        The totals count each missing value as 0, so both statistics are corrected for the number of missing values.
         """
         place = next(place for place in self._places if terms[place].factors[0].kind == "number")
         factor = terms[place].factors[0]

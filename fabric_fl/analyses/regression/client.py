@@ -134,7 +134,7 @@ class FederatedRegression(SharedRegression):
     def _exclusion_counts(self) -> list[int]:
         """Return an organisation's rounded counts of excluded records, by column and in all.
 
-        They are zeros in newer tasks, which count exclusions separately in the participant flow.
+        The counts are zeros in newer tasks, which count exclusions separately in the participant flow.
         """
         if self.has_flow:
             return [0] * (len(self.table_columns) + 2)

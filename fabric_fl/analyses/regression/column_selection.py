@@ -70,7 +70,7 @@ class Design:
         terms: The candidate predictors.
 
     Raises:
-        StudyError: As `predictors`.
+        StudyError: A name is not a column, or an interaction lacks one of its main effects.
     """
 
     def __init__(

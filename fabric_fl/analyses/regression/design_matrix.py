@@ -61,8 +61,9 @@ class Factor:
     def per(self) -> float:
         """Return the number of units per which a coefficient is reported.
 
-        Unless the schema gives it, this is the power of ten below the standard deviation, because per euro every ratio
-        would be 1.000. For whole numbers it is at least 1.
+        Unless the schema gives the number, it is the power of ten below the column's standard deviation. Otherwise a
+        column of large values, such as an income in euros, would always show a ratio of 1.000. For a column of whole
+        numbers, the result is at least 1.
         """
         if not isinstance(self.column, Number) or self.kind != "number":
             return 1.0
@@ -152,7 +153,8 @@ class Predictors:
     def in_units(self) -> Float64:
         """Return the matrix that converts coefficients of scaled predictors to the schema's units, `[terms, terms]`.
 
-        (a - c)·(b - d) is a·b - d·a - c·b + c·d: the coefficient of a product goes to its parts as well.
+        A product of centred columns expands as (a - c)·(b - d) = a·b - d·a - c·b + c·d, so an interaction's coefficient
+        also contributes to the coefficients of its main effects.
         """
         places = {term.key: index for index, term in enumerate(self.terms)}
         factors = np.zeros((len(self.terms), len(self.terms)))

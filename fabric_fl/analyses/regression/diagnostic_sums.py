@@ -41,7 +41,8 @@ class DiagnosticSums:
         time: In a Cox model, Σ t·(x - x̄) over events, where x̄ is the mean of the risk set.
         first: Σ t·V, where V is the covariance matrix of the risk set.
         second: Σ t²·V.
-        ranges: In version 3 of a logistic regression, yes and no by range of risk, `[ranges, 2]`.
+        ranges: In version 3 of a logistic regression, the counts of yes and no outcomes by range of predicted risk,
+            `[ranges, 2]`.
     """
 
     spread: Float64

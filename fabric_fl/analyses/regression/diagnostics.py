@@ -72,7 +72,7 @@ def tested_columns(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, lis
 def proportional_hazards_tests(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float, int]]:
     """Yield the name, chi-squared and degrees of freedom of each column's proportional hazards test.
 
-    The last one, under the name "", is for all columns together.
+    The last test, under the name "", is for all columns together.
     """
     totals = fit.diagnostics
     for name, indices in tested_columns(study, fit):

@@ -136,7 +136,7 @@ class Additions:
         """Return an organisation's extra totals (for risks, curves or tests) that are due in this round, by name.
 
         Args:
-            records: Its records; at least one.
+            records: The organisation's records; at least one.
             known: The combined totals of the earlier stages.
             fit: The same records at the final coefficients; None before convergence.
         """

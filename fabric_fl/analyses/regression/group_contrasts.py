@@ -153,8 +153,8 @@ def percentiles_of(
 ) -> ComparedColumn:
     """Return about the 10th and 90th percentiles of a number, rounded to its decimals.
 
-    They are read from the initial counts. If those cells are too wide for the number, a normal distribution with its
-    mean and standard deviation is used instead.
+    The percentiles are read from the column's initial histogram. If its cells are too wide, a normal distribution with
+    the column's mean and standard deviation is used instead.
     """
     low, high, step = float(column.low), float(column.high), 10.0**-column.decimals
     cells = np.zeros(CELLS) if terms.counts is None else np.array(terms.counts[column.name][1:], np.float64)

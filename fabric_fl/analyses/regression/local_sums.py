@@ -62,7 +62,8 @@ class Records:
     def is_informative(self) -> bool:
         """Return whether these records affect the fit.
 
-        With a separate intercept they do not if no record has an event, or in a logistic regression if all have one.
+        If the organisation has its own intercept, its records have no effect when none has an event, or in a logistic
+        regression when all have one.
         """
         if not len(self.outcomes):
             return False
@@ -243,7 +244,7 @@ class OwnFit:
     def origin(self) -> Float64:
         """Return the scaled predictors of the first record, which are subtracted from every row of the design matrix.
 
-        They are zeros with a common intercept; see `Records.chunks`.
+        The result is all zeros if the organisations share one intercept; see `Records.chunks`.
         """
         first = self.records.predictors.matrix(self.records.table, slice(0, 1))[0] / self.scale
         return np.zeros_like(first) if self.records.common else first

@@ -36,7 +36,7 @@ _TENTHS = 10
 def prediction_sizes(family: str) -> tuple[dict[str, int], ...]:
     """Return the names and sizes of the totals for predicted risks, AUC and calibration, as three dicts.
 
-    They are for the first round, the round at the final coefficients, and the round after it.
+    The dicts are for the first round, the round at the final coefficients, and the round after it.
     """
     if family != LOGISTIC:
         return {}, {"predicted": 1}, {}
@@ -128,8 +128,9 @@ class Predictions:
     def intercept_uncertainty(self, known: Known, matrix: Float64) -> tuple[float, Float64]:
         """Return the smallest variance of a logistic calculator's score, and the standardised predictors at that point.
 
-        That is at the mean of the columns, weighted by p·(1 - p). No round publishes this mean, so it is estimated from
-        the distribution of the scores, as if each column were a straight line in the score.
+        The variance is smallest at the mean of the predictors, with each person weighted by p·(1 - p) for their
+        predicted risk p. No round publishes this mean, so it is estimated from the distribution of the scores, as if
+        each column were a straight line in the score.
 
         Args:
             known: The combined totals.

@@ -23,7 +23,8 @@ from fabric_fl.analyses.regression.stages import symmetric, triangle
 def own_squares(own: OwnFit, state: NewtonState) -> Float64:
     """Return an organisation's rounded part of the middle matrix of the sandwich covariance estimator.
 
-    It is the upper triangle of Σ (Lᵀ·u)·(Lᵀ·u)ᵀ over its patients, for scores u and the Cholesky factor L.
+    The result is the upper triangle of Σ (Lᵀ·u)·(Lᵀ·u)ᵀ over the organisation's patients, where u is a patient's score
+    vector and L is the Cholesky factor of the inverse information matrix.
     """
     directions = _root(own.inverse) * np.sqrt(_units(own.records.family, state))
     influence = by_person(own.records.table.by_group(), own.scores(directions))
@@ -33,7 +34,7 @@ def own_squares(own: OwnFit, state: NewtonState) -> Float64:
 def robust_covariance(squares: Float64, inverse: Float64, family: str, state: NewtonState) -> Float64 | None:
     """Return the sandwich (HC0) covariance of the coefficients, from all organisations' summed score products.
 
-    The result is None if they are all 0.
+    The result is None if the summed products are all 0.
     """
     root = _root(inverse)
     covariance = root @ symmetric(squares, root.shape[1]) @ root.T / _units(family, state)
@@ -50,7 +51,7 @@ def _units(family: str, state: NewtonState) -> float:
 def _root(inverse: Float64) -> Float64:
     """Return the Cholesky factor of the inverse information matrix; zeros if the predictors are too collinear.
 
-    Its shape is `[columns, coefficients]`.
+    The factor has the shape `[columns, coefficients]`.
     """
     has_coefficient = inverse.diagonal() > 0
     root, inner = np.zeros((len(inverse), has_coefficient.sum())), inverse[np.ix_(has_coefficient, has_coefficient)]

@@ -118,7 +118,7 @@ class SharedRegression(MultiRoundStudy):
     def is_robust(self, state: NewtonState) -> bool:
         """Return whether the standard errors are robust (sandwich) errors.
 
-        By default they are for Poisson regression, and if any person has several records.
+        By default, robust errors are used in a Poisson regression, and whenever any person has several records.
         """
         return self.kind == POISSON or state.several > 0 if self._robust is None else self._robust
 
@@ -202,7 +202,7 @@ class SharedRegression(MultiRoundStudy):
     def univariable(self) -> UnivariableModels:
         """Return the univariable regressions, which give the crude estimates.
 
-        There are none with a common intercept or a penalty.
+        No univariable regressions are fitted if the model has a common intercept or a penalty.
         """
         by_column: dict[str, list[int]] = {}
         for index, term in enumerate(self.design.terms.terms):
@@ -433,7 +433,7 @@ class SharedRegression(MultiRoundStudy):
     def crude_row(self, row: Row) -> Float64:
         """Return the coefficient weights for a table row's unadjusted estimate; zeros if it has none.
 
-        They are in the units of `Row.form`.
+        The weights are in the units of `Row.form`.
         """
         if len(row.term.factors) > 1 or row.where or row.why or not self.univariable.blocks:
             return np.zeros(len(self.design))

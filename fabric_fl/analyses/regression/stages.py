@@ -70,8 +70,9 @@ class Stages:
         """Encode an organisation's totals for the next unfinished stage as one vector of fixed-point integers.
 
         Args:
-            known: The finished stages.
-            totals: Its numbers by name. If they are missing or fewer than the total has room for, the rest is 0.
+            known: The combined totals of the finished stages, by name.
+            totals: The organisation's totals, by name. A total that is absent or shorter than its declared size is
+                padded with zeros.
         """
         numbers = [np.zeros(0)]
         for name, size in self.due(known).items():

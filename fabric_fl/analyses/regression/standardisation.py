@@ -128,7 +128,7 @@ class Risks:
         """Return the standardised risks and their covariance, from the totals of all organisations.
 
         Args:
-            known: The totals.
+            known: The combined totals of the finished stages, by name.
             inverse: The covariance of the coefficients; None if there are to be no intervals.
             organisations: Number of organisations, each of which adds rounding error.
             is_robust: Whether the errors are to be robust.

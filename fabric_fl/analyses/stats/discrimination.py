@@ -113,7 +113,7 @@ def harrell_c(scores: Float64, yes: Mask, time: Float64) -> float:
     A pair is comparable if one person had the event while the other was still at risk.
 
     Raises:
-        StudyError: There is no such pair.
+        StudyError: No pair of people is comparable.
     """
     ranks = np.unique(scores, return_inverse=True)[1] + 1
     tree = _FenwickTree(int(ranks.max(initial=0)))

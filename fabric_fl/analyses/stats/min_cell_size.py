@@ -32,7 +32,8 @@ def size_flags(size: int, least: int) -> tuple[int, int]:
 def are_enough(some: npt.ArrayLike, many: npt.ArrayLike) -> Mask:
     """Return whether enough organisations contribute to a group for its total to be published.
 
-    That takes three with at least half the minimum cell size, or two with all of it; see `size_flags`.
+    Three organisations must each have at least half the minimum cell size in the group, or two must each have the full
+    size; see `size_flags`.
     """
     return np.asarray((np.asarray(some) >= 3) | (np.asarray(many) >= 2))
 

@@ -35,11 +35,12 @@ class Differences:
     Attributes:
         people: Number of held-out people.
         records: Number of held-out records.
-        nearer: Σ d, where the d of a person with several records is the sum over those records.
+        nearer: Σ d over people, where d is the local model's squared error minus the common model's, summed over the
+            person's records.
         squares: Σ d².
-        own: Σ (y - own)².
-        common: Σ (y - common)².
-        guess: Σ (y - guess)², where the guess is the mean of the records that were trained on.
+        own: The sum of the local model's squared errors.
+        common: The sum of the common model's squared errors.
+        guess: The sum of the squared errors of a constant guess, the mean outcome of the training records.
         right_own: Number of records that the local model classifies correctly.
         right_common: Number of records that the common model classifies correctly.
         right_guess: Number of records that have the commonest outcome.

@@ -30,7 +30,8 @@ class Look:
 
     Attributes:
         number: 1 for the first run.
-        planned: How many runs the plan allows; 0 if it does not say. Eight are then assumed from the second run on.
+        planned: How many runs the plan allows; 0 if the plan does not say. In that case, eight runs are assumed from
+            the second run on.
     """
 
     number: int = 1

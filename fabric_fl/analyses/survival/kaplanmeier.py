@@ -135,7 +135,7 @@ def observed_minus_expected(counts: Counts) -> tuple[Float64, Float64, Float64]:
     """Return the observed minus expected events of each group, as the log-rank test uses them.
 
     Args:
-        counts: As for `log_rank`.
+        counts: Numbers of records, `[group, step, (event, censored)]`.
 
     Returns:
         The differences, `[group]`; their covariance, `[group, group]`; the expected events, `[group]`.

@@ -351,8 +351,8 @@ class LifeTable(GroupedSurvival):
 def _borders(low: int, reached: int, high: int) -> Iterator[int]:
     """Yield the borders of the 64 time intervals.
 
-    Seven eighths of them cover the observed follow-up, however late a time the schema allows. The others leave room for
-    an analysis that is repeated after longer follow-up.
+    Seven eighths of the intervals cover the observed follow-up, however late a time the schema allows. The others leave
+    room for an analysis that is repeated after longer follow-up.
     """
     parts = CELLS - CELLS // 8
     if (reached - low) * CELLS > (high - low) * parts:
@@ -397,7 +397,8 @@ def headings(ends: Sequence[float]) -> list[float]:
 def _curve(group: str, borders: Float64, ends: Counts, after: int) -> LifeCurve:
     """Return a group's life-table survival curve, up to its last reliable time step.
 
-    The curve ends before a step in which more than half are censored, if their exact times would change it.
+    The curve ends before a step in which more than half of those at risk are censored, if their exact censoring times
+    could noticeably change the survival estimate.
     """
     gone = ends.sum(axis=1)
     at_risk = after + np.cumsum(gone[::-1])[::-1]

@@ -82,7 +82,7 @@ class StandardisedCurves:
     def end(self, known: Known) -> int:
         """Return the index of the last grid time that the survival curves may reach; 0 if there are no curves.
 
-        There are none if a column's value changes between the periods of a patient.
+        No curves are computed if a column's value changes between the periods of a patient.
         """
         return 0 if known["changing"][0] else self.timeline.end(known["reach"].reshape(3, -1))
 
@@ -364,8 +364,8 @@ class OwnCurves:
     def _adjusted_squares(self, known: Known, steps: Steps, fit: OwnFit, *, contributes: bool) -> dict[str, Any]:
         """Return the organisation's totals for the variance of the Cox-adjusted risks at the time horizon.
 
-        They are the squares of each patient's influence, through the coefficients and through the local baseline
-        hazard.
+        The totals sum the square of each patient's influence on the risks, through the coefficients and through the
+        local baseline hazard.
         """
         if steps.horizon is None or not self._mix.uses_model:
             return {}

@@ -88,7 +88,7 @@ class Timeline:
         Args:
             end: The last possible time.
             events: Rounded counts of the events up to each time, `[groups, times]`.
-            at_risk: Rounded counts of the people still observed, likewise.
+            at_risk: Rounded counts of the people still observed at each time, `[groups, times]`.
         """
         enough = [at for at in range(1, end + 1) if events[:, at].sum() >= self._needed]
         if not enough:
@@ -107,8 +107,8 @@ class Timeline:
     def _horizon(self, end: int, at_risk: Float64) -> int | None:
         """Return the index of the grid time at which risks are compared; None if no time qualifies.
 
-        It is the plan's time if anyone is still observed then. Otherwise it is the latest whole year, or month, at
-        which each group has twice the minimum cell size.
+        The horizon is the plan's time if anyone is still observed then. Otherwise it is the latest whole year, or
+        month, at which each group has twice the minimum cell size.
         """
         if self._planned is not None and self._planned <= end and at_risk[:, self._planned].any():
             return self._planned
@@ -141,7 +141,7 @@ def events_needed(least: int, organisations: int) -> int:
 def _grid(column: Number, observed: int, high: int) -> Iterator[tuple[int, Time]]:
     """Yield the candidate times for survival curves at round numbers, each after its value in the column's coding.
 
-    If two times have the same coded value, the later one is the rounder.
+    If two times have the same coded value, the one that is yielded later is the rounder number.
     """
     scale, unit = 10**column.decimals, _plural_unit(column)
     year = _IN_A_YEAR.get((column.unit or "").lower().removesuffix("s"))

@@ -229,7 +229,7 @@ class WeightedCurves(GroupedSurvival):
 def _median(times: list[float], curve: Curve) -> str:
     """Return the median survival time as text: the time step that contains it, or "over" the last time.
 
-    The totals do not show where in the step it lies.
+    The totals do not show where in the step the median lies.
     """
     at = next((at for at, share in enumerate(curve.survival) if share <= 0.5), None)
     return f"over {times[-1]:g}" if at is None else f"{times[at - 1]:g} to {times[at]:g}"

@@ -23,7 +23,7 @@ from fl_chaincode.records import Task
 def plan_clauses(task: Task) -> tuple[str, ...]:
     """Return a task's analysis plan as clauses for approvers to read; () if the task has no schema.
 
-    `named` replaces the MSP IDs in them by the organisations' names.
+    The clauses refer to organisations by MSP ID. The function `named` replaces these IDs by names.
     """
     terms = terms_of(task.data)
     return () if terms is None else tuple(_all_plan_clauses(task, terms, terms.plan or Plan("")))
@@ -33,6 +33,7 @@ def dropped_clauses(earlier: Task, correction: Task) -> tuple[str, ...]:
     """Return the clauses of an earlier question's plan that are missing from its corrected version."""
 
     def clauses(task: Task) -> list[str]:
+        """Return the clauses of a task's plan that state its question, population, columns and analysis."""
         terms = terms_of(task.data)
         if terms is None or terms.plan is None:
             return []

@@ -34,7 +34,7 @@ def context_of(ledger: FLLedger, task: Task, curves: Report | None = None) -> Co
 def look_of(ledger: FLLedger, task: Task) -> int:
     """Return a task's position among the runs of a repeated analysis, from 1, which sets its significance level.
 
-    No other part of the context changes the headline's first sentence.
+    This is the only part of a result's `Context` that affects the first sentence of its headline.
     """
     if task.series is None:
         return 1

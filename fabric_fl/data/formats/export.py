@@ -56,6 +56,7 @@ def formula_with_decimal_commas(formula: str) -> str:
     """
 
     def changed(match: re.Match[str]) -> str:
+        """Rewrite one matched part of a formula: an `IF` becomes arithmetic, and a decimal point a comma."""
         if match[1]:
             return f'(({match[1]}="")*{match[2].replace(".", ",")}+N({match[1]}))'
         return "," if match[3] else match[0]

@@ -37,8 +37,9 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
         The packed table, with the notes, warnings and questions from reading it.
 
     Raises:
-        TableError: It does not fit the schema.
-        FabricFLError: The folder exists, or cannot be written (FL-OUTPUT-FILE). Nothing is left of it.
+        TableError: The table does not fit the schema.
+        FabricFLError: The folder exists, or cannot be written (FL-OUTPUT-FILE). No partly written folder is left
+            behind.
     """
     if is_folder(data):
         raise TableError(f"{data} is a folder", code="FL-DATA-FILE", remedy="Name the table that is to be packed.")

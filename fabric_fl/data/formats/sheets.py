@@ -45,7 +45,7 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
 
     Args:
         layouts: The sheets.
-        is_chosen: Whether the table's owner has named each of them.
+        is_chosen: Whether the table's owner has named each of the sheets.
 
     Raises:
         TableError: One of the named sheets has other columns.
@@ -64,6 +64,7 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
     places = [[_header_positions(sheet).get(name) for name in header] for sheet in sheets]
 
     def rows() -> Iterator[Row]:
+        """Yield the rows of all joined sheets, one sheet after another."""
         for index, (sheet, positions) in enumerate(zip(sheets, places, strict=True)):
             number = header_row(sheet) or 0
             yield from [_ABOVE] * number

@@ -41,7 +41,7 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection
         excluded: Which marked rows are not read: `HIDDEN_ROWS`, `STRUCK_ROWS` or both.
 
     Raises:
-        TableError: It is too large, protected by a password, damaged, or has no such sheet.
+        TableError: The workbook is too large, protected by a password or damaged, or lacks a wanted sheet.
     """
     import python_calamine as calamine
 

@@ -148,6 +148,7 @@ def _xlsx_appearances(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipI
     """Return the size and formatting of each sheet of an .xlsx archive, by sheet name."""
 
     def elements(name: str) -> list[tuple[str, Attributes]]:
+        """Return the tag and attributes of each XML element in one part of a workbook; [] if it is absent."""
         tags: list[tuple[str, Attributes]] = []
         if name in parts:
             with archive.open(parts[name]) as file:
@@ -209,7 +210,7 @@ class _XlsxSheet:
     Args:
         units: By style, the unit that it shows.
         struck: The styles that strike a cell out.
-        zeros: Whether a formula whose result is 0 has not been calculated either.
+        zeros: Whether a formula with the stored result 0 counts as uncalculated, like a formula without a result.
     """
 
     def __init__(self, units: Mapping[str, str], struck: Collection[str], *, zeros: bool) -> None:

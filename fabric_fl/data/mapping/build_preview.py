@@ -87,7 +87,7 @@ def build_preview(
         known: Each column's mapping in an earlier table.
 
     Raises:
-        TableError: It is not a table.
+        TableError: The file is not a table.
     """
     with TemporaryDirectory() as folder:
         return _PreviewBuilder(data, schema, said, known or {}).run(

@@ -31,7 +31,7 @@ class PartDraft:
     """A drafted part file of a linked analysis, which a person must still review.
 
     Attributes:
-        owner: The registered name of the organisation that holds it.
+        owner: The registered name of the organisation that holds the columns.
         records: The maximum number of records that the organisation contributes.
         people: The header of each identifier's column, by identifier name.
         schema: The draft of the other columns.
@@ -72,7 +72,7 @@ def draft_part(data: Any, target: str | None, owner: str | None, options: Readin
         options: Reading options that resolve ambiguities in the table.
 
     Raises:
-        TableError: It is not a table, or has no such column.
+        TableError: The data is not a table, or lacks the column `target`.
     """
     schema = draft_schema(data, target, options)
     people = {

@@ -163,7 +163,7 @@ def draft_schema(
         kinds: By header, one of `KINDS` that overrides the column's inferred kind.
 
     Raises:
-        TableError: It is not a table, has no such column, or none that could be predicted.
+        TableError: The data is not a table, or the column `target` is absent or cannot be predicted.
     """
     options = options or ReadingOptions()
     sheet = _profile_table(data, options, target=target)
@@ -266,7 +266,7 @@ def headers_of(data: Any, options: ReadingOptions | None = None) -> list[str]:
     """Return the headers of a table's columns, made unique.
 
     Raises:
-        TableError: It is not a table.
+        TableError: The data is not a table.
     """
     return _profile_table(data, options or ReadingOptions(), most=0).names
 
@@ -278,9 +278,10 @@ class _ColumnProfile:
         header: The column's header, with the unit of its cells if they have one.
         nothing: The words for a missing value that occur in the column.
         notes: Messages for the file's owner.
-        quarters: As in `SchemaDraft`; empty if the column is not numeric, or has another unit than the schema.
-        around: As in `SchemaDraft`; None if the column is not numeric.
-        codes: As in `SchemaDraft`.
+        quarters: The column's quartiles, rounded to two significant digits; empty if the column is not numeric, or has
+            another unit than the schema.
+        around: A range around the column's values, rounded outwards; None if the column is not numeric.
+        codes: For a column declared yes-no, its two words and their counts, if it is not known which means yes.
     """
 
     def __init__(self, header: str, counts: Counter[object], missing: Sequence[str] = ()) -> None:
@@ -433,7 +434,7 @@ class _ColumnProfile:
         """Return `means_yes` and `means_no`: the column's words for yes and no, other than the common ones.
 
         Raises:
-            TableError: The file's owner has left open what one of them means.
+            TableError: The file's owner has not said what one of the column's words means.
         """
         codes = WordCells(YesNo(self._name), frozenset(), said).meanings(self._counts)
         meanings = Meanings.of(self._name, codes, said)
@@ -560,6 +561,7 @@ def _outer_range(numbers: Numbers) -> tuple[str, str]:
     """Return a range that holds the numbers with a margin. A few extreme outliers are taken for mistakes."""
 
     def outwards(share: float, end: Decimal) -> str:
+        """Return the magnitude of one end of a column's range, rounded up to 1, 2 or 5 times a power of ten."""
         usual = _quantile(numbers, share)
         value = abs(end if abs(end) <= 5 * abs(usual) else usual) * 3 / 2
         steps = (Decimal(digit).scaleb(value.adjusted()) for digit in (1, 2, 5, 10))
@@ -582,7 +584,7 @@ def count_records(data: Any, options: ReadingOptions | None = None) -> int:
     """Return how many records a table has, whatever its columns mean.
 
     Raises:
-        TableError: It is not a table.
+        TableError: The data is not a table.
     """
     return _profile_table(data, options or ReadingOptions(), most=sys.maxsize >> 1).records
 

@@ -57,7 +57,7 @@ class Match:
 
     Attributes:
         header: The proposed column's header; None if no column is similar enough.
-        fits: Whether the match is confident. A person should review any other.
+        fits: Whether the match is confident. If not, a person should review it.
         name: The similarity of the names, from 0 to 1.
         values: How well the values fit the schema's column, from 0 to 1.
     """
@@ -95,7 +95,7 @@ def sample_columns(data: Any, options: ReadingOptions | None = None, rows: int =
     """Return the columns of a table, with the cells of its first rows.
 
     Raises:
-        TableError: It is not a table, or no row has a name above each column.
+        TableError: The data is not a table, or no row has a name above each column.
     """
     layout, number = headed_layout(layouts_of(data, options or ReadingOptions()))
     below = [row for row in islice(layout.rows(), number + 1, number + 1 + rows) if any(map(word_of, row))]

@@ -82,13 +82,14 @@ class ColumnMapping:
     Attributes:
         column: The column's definition in the schema.
         header: The table's own column; empty if there is none.
-        dates: The headers of the two dates between which it is counted; none if it is not.
+        dates: The headers of the two dates between which a duration is computed; empty for any other column.
         state: `FITS`, `CHECK`, `IN_QUESTION` or `UNMATCHED`.
         why: A short reason to check the mapping, such as "a guess".
         first: Its values in the first records, as read.
         summary: All its values in a few words, such as "yes 99, no 97".
         middle: The 1/6 quantile, the median and the 5/6 quantile of a numeric column.
-        units: The units that its numbers can have, first the one in which they are read unless its owner names one.
+        units: The units that the column's numbers can have. The first is assumed unless the table's owner names
+            another.
     """
 
     column: Column

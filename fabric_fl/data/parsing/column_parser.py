@@ -244,7 +244,8 @@ class ColumnParser:
     def _unknown_unit(self, column: Number, numbers: NumberCells, place: Place) -> Question | None:
         """Return a question if the file names a unit from which the column cannot be converted.
 
-        The table is rejected if it is certain that two different units are meant.
+        If the units certainly differ, the question has no assumed answer, so the table is rejected until its owner
+        answers.
         """
         units = numbers.units - ({""} if self._unit or not numbers.is_converted else set())
         unknown = sorted(unit for unit in units if not numbers.can_convert(unit))

@@ -156,8 +156,8 @@ class DateCells:
     def order_questions(self) -> Iterator[Question]:
         """Yield a question for each column in which a spreadsheet seems to have swapped day and month.
 
-        An American Excel makes 4 March of 03/04, and leaves 25/04 as text. Then each text has a day above 12, and no
-        stored date has one.
+        Excel with US settings reads 03/04 as 4 March, and leaves 25/04 as text. The sign of this is that every date
+        stored as text has a day above 12, and no cell stored as a date has.
         """
         for end, header in enumerate(self._headers):
             cells = {cell for known in self._known.values() for cell in known[end]}
@@ -356,7 +356,8 @@ def days_of(
 ) -> list[str]:
     """Convert date cells to ISO text such as 1980-12-31; "" if a date is missing, invalid or has a two-digit year.
 
-    If the table's owner has named the order (`is_order_given`), it also holds for dates with points.
+    If the table's owner has named the order (`is_order_given`), that order also applies to dates with points, such as
+    03.04.2020.
     """
     order = _order_with_points(cells) if is_order_given and order == MONTH_FIRST else order
     known = _DateCache(order, frozenset(), answers, is_swapped=is_swapped)

@@ -38,7 +38,7 @@ class Place:
     Attributes:
         positions: The index of its cell in a row, by role: the value, or the dates `since` and `until`.
         unit: The unit that the header names, if the column can be converted from it.
-        other_unit: The unit or scale that the header names, if it cannot.
+        other_unit: The unit or scale that the header names, if the column cannot be converted from it.
         unit_position: The index of the column that holds each value's unit; None if there is none.
     """
 

@@ -48,7 +48,7 @@ class OtherUnit(NamedTuple):
     """A unit or scale that a file names, and from which the schema cannot convert.
 
     Attributes:
-        text: What it is, such as "the unit lb".
+        text: A description for messages, such as "the unit lb".
         is_certain: Whether the numbers surely differ from those in the column's unit.
     """
 

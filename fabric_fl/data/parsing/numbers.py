@@ -204,7 +204,7 @@ class NumberCells:
     def _percent_conversion(self) -> Conversion:
         """Return the offset and factor that read 46% as 46 or as 0.46, in a column whose unit is not per cent.
 
-        Unless the owner has chosen, it is 46 if the column's decimals cannot hold 0.46.
+        Unless the table's owner has chosen, 46% is read as 46 if the column's decimals cannot hold 0.46.
         """
         self._has_percent = True
         is_shown = (

@@ -111,8 +111,8 @@ class Qualifiers:
     def _qualified_positions(self, position: int, kind: str) -> list[int]:
         """Return the positions of the numeric columns to which a column of units, signs or comparisons would apply.
 
-        That is the column whose name its header repeats, or else the nearest one with numbers. A currency or a sign
-        may be anywhere in the row, and applies to all amounts of money.
+        A qualifying column applies to the column whose name its header repeats, or else to the nearest numeric column.
+        A currency or a sign may be anywhere in the row, and applies to all amounts of money.
         """
         header = f" {heading(self._names[position])} "
         named = [at for at in self._numeric if f" {heading(without_unit(self._names[at]))} " in header]

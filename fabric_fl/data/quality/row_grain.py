@@ -55,7 +55,7 @@ def count_column(header: Row, records: Sequence[Row], answer: str | None) -> int
     Args:
         header: The row with the columns' names.
         records: The first rows below it, each as wide as the header.
-        answer: What the table's owner has said that a row is.
+        answer: The table owner's answer to the question of what one row stands for.
 
     Raises:
         TableError: The owner has said that rows are counts, and no column has them.
@@ -125,6 +125,7 @@ class RowGrain:
         """
 
         def records(cells: Iterable[T]) -> Iterable[T]:
+            """Return only the cells of those rows in the block that are records."""
             return cells if len(numbers) == len(is_record) else compress(cells, is_record)
 
         if not self._seen:

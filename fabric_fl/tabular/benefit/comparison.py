@@ -38,7 +38,8 @@ class Scored:
     """One model's performance on the held-out records.
 
     Attributes:
-        right: The number of correct predictions; for a numeric target, of records in which it is the closer model.
+        right: The number of correct predictions; for a numeric target, the number of records for which this model is
+            closer than the other.
         error: The root mean squared error for a numeric target; else None.
         ranked: The area under the ROC curve for a yes-no target; else None.
     """
@@ -179,7 +180,8 @@ def _relative_to_own_error(part: float, sums: Differences) -> float | None:
 def _score_models(holdout: HoldoutPredictions, terms: DataSpec | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
     """Score the common model, the local model and the constant baseline on the held-out records.
 
-    Also return, for the first two, masks of the records on which each is right or closer.
+    Also return a mask each for the common and the local model: the records that it predicts correctly, or for a numeric
+    target more closely than the other model.
     """
     predictions = (holdout.common, holdout.own, holdout.guess)
     if holdout.classes:

@@ -49,8 +49,9 @@ _COUNT = len(fields(Differences))
 def allows_benefit(task: Task) -> bool:
     """Return whether a task's settings allow its common model to be compared with all local models in total.
 
-    The task must be masked and use tables, because several sums must not reveal a patient. It must not use differential
-    privacy, whose budgets bound everything that is published, or say `worth: false`.
+    The task must use masked updates, and a model that predicts held-out records of tables. It must not be a linked
+    analysis or say `worth: false`. Nor may it use differential privacy, because its privacy budget would not cover the
+    published comparison.
     """
     return (
         task.worth is None

@@ -43,7 +43,7 @@ class LogTrainer:
     Args:
         log: An .npz file with `state`, `action`, `reward`, `next_state` and perhaps `end`, or these arrays in a tuple.
         holdout: Which share of the log is never trained on, such as 0.2; or a gymnasium environment in which
-            `evaluate` tries the rule, too.
+            `evaluate` also runs the learned policy.
 
     Raises:
         DataError: The log cannot be used.
@@ -131,6 +131,7 @@ class LogTrainer:
         """Return the mean reward of ten episodes, whose seeds are always the same."""
 
         def act(state: Array) -> int:
+            """Return the number of the action that the learned policy chooses in a state."""
             return int(decisions(task, model, state[np.newaxis])[0])
 
         return float(np.mean([_episode_return(self._env, act, seed) for seed in range(_EPISODES)]))
@@ -169,7 +170,7 @@ class ActionTable(OwnTable):
         """Return the log as a table with a row per transition and a yes-no column per action, and no holdout.
 
         Raises:
-            TableError: The log has another action than the task.
+            TableError: The log contains an action that the task does not define.
         """
         if schema != Policy(tuple(column.name for column in schema.columns)).schema:
             raise TableError(_NEEDS_TABLE[0], code="FL-DATA-TYPE", remedy=_NEEDS_TABLE[1])

@@ -55,8 +55,8 @@ def decide(task: TrainingTask, model: ModelBlob, state: Any) -> int:
         state: The state's numbers `[d]`, scaled as in the logs.
 
     Raises:
-        ModelError: The task learns no rule.
-        DataError: The state is not as in the logs.
+        ModelError: The task has no policy.
+        DataError: The state does not have the form of the states in the logs.
     """
     numbers = np.atleast_1d(array_of(state, "state"))
     inputs = model.tensors.shapes[0][0]

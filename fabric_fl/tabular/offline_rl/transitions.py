@@ -36,7 +36,7 @@ class Log(NamedTuple):
         """Build a validated log from an .npz file, or from arrays (state, action, reward, next_state, optional end).
 
         Raises:
-            DataError: It is not a log of decisions, or its numbers cannot be used.
+            DataError: The input is not a log of transitions, or its numbers cannot be used.
         """
         parts = _load_npz(Path(given)) if isinstance(given, str | Path) else given
         if not isinstance(parts, tuple | list) or len(parts) not in (4, 5):

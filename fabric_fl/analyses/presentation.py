@@ -96,8 +96,8 @@ class Analysis(ABC):
     """An analysis as a task or a plan describes it.
 
     A new kind inherits from `Study`, which computes, and from this class, which explains.
-    A kind with several versions returns each version's `Study` class from `computed_by`. See `fabric-fl docs
-    own-studies`.
+    A kind with several versions returns each version's `Study` class from `computed_by`.
+    See `fabric-fl docs own-studies`.
 
     Args:
         kind: The kind of model.

@@ -13,8 +13,8 @@ def loader(package: str, modules: Mapping[str, str]) -> Callable[[str], Any]:
 
     It also imports submodules, so `package.module` works without a separate import statement.
 
-    A function that has the name of its module cannot be loaded this way: once the module is imported, Python gives the
-    module for that name.
+    A function with the same name as its module cannot be loaded this way, because importing the module binds that name
+    to the module.
 
     Args:
         package: the package's name.

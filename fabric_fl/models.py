@@ -26,7 +26,7 @@ class CommittedModel:
         number: its position among the task's committed models; 0 is the initial model.
         digest: SHA-256 of its blob, as on the ledger.
         weights: its tensors, float32, in the model's order.
-        tensors: the same, under the name that they have in the `model` of a trainer's methods.
+        tensors: an alias of `weights`, as in the `model` that a trainer's methods receive.
     """
 
     task: Task
@@ -50,7 +50,8 @@ class ModelFiles:
     Attributes:
         number: its position among the task's committed models; 0 is the initial model.
         model: the float32 weights.
-        state: the server step's float64 state; None for the initial model, from which it is made.
+        state: the server step's float64 state; None for the initial model, in which case the state is derived from the
+            weights.
     """
 
     number: int
@@ -97,7 +98,7 @@ class CommittedModels:
         """Return the tensor names and shapes that all models of the task share; the first call reads model `number`.
 
         Raises:
-            BlobUnavailableError: no store that this organisation can read has it.
+            BlobUnavailableError: no store that this organisation can read has the model.
         """
         if self._layout is None:
             self._layout = self.read(number).layout
@@ -111,7 +112,7 @@ class CommittedModels:
         """Fetch the weights of model `number` as a verified local file; 0 is the initial model.
 
         Raises:
-            BlobUnavailableError: no store that this organisation can read has it.
+            BlobUnavailableError: no store that this organisation can read has the model.
             LedgerRefused: there is no such model.
         """
         spec = self._task.model
@@ -125,7 +126,7 @@ class CommittedModels:
         """Fetch the weights of model `number`, and read them into memory.
 
         Raises:
-            As `weights`.
+            The same errors as the method `weights`.
         """
         file = self.weights(number)
         return read_model(file.path, file.digest, file.size, file.verified)
@@ -134,7 +135,7 @@ class CommittedModels:
         """Fetch the weights of model `number` and the server optimizer's state, as verified local files.
 
         Raises:
-            BlobUnavailableError: no store that this organisation can read has it.
+            BlobUnavailableError: no store that this organisation can read has the model.
             LedgerRefused: there is no such model.
         """
         model = self.weights(number)

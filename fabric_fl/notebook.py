@@ -64,7 +64,7 @@ class TaskBar:
 
     Args:
         shown: Whether the bar is shown. Warnings then appear above it, unless the program has configured logging.
-        once: Whether such a warning appears only once, as when several organisations report the same.
+        once: Whether such a warning appears only once, as when several organisations report the same problem.
     """
 
     def __init__(self, *, shown: bool, once: bool = False) -> None:
@@ -114,8 +114,8 @@ def history(ledger: FLLedger, task: str) -> pd.DataFrame:
     """Return the metrics of a task's models, with a row for each model's number.
 
     A metric's column, such as `loss`, has the median of what the validators measured on their held-out records.
-    `loss_mean` is their mean weighted by these records, if the task reveals their numbers. `loss_min` and `loss_max`
-    are the range.
+    `loss_mean` is the mean weighted by each validator's number of records, if the task reveals those numbers.
+    `loss_min` and `loss_max` are the range.
 
     Raises:
         NotebookPackageError: pandas is not installed.
@@ -147,7 +147,7 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
 
     Args:
         task: The task's record.
-        rows: Its `history_rows`.
+        rows: The task's history, as `history_rows` returns it.
         metric: The metric's name; by default, the most informative one.
 
     Raises:

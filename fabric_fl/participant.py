@@ -74,7 +74,7 @@ def connect(profile: str | Path | None = None, **options: Any) -> Participant:
 
     Args:
         profile: The organisation's folder, as `fabric-fl network up` writes it; FABRIC_FL_PROFILE by default.
-        options: As `Participant.connect` takes them.
+        options: Further keyword arguments for `Participant.connect`.
 
     Raises:
         ProfileError: No folder is named, or a file in it is missing or malformed.
@@ -100,14 +100,14 @@ class Participant:
         private: the private folder, which holds the journals.
         store: the organisation's own blob store, which the others read.
         others: the other organisations' stores, by MSP ID.
-        trainer: trains and evaluates on the organisation's data in `run`; `train` makes one.
+        trainer: trains and evaluates on the organisation's data in `run`; the method `train` creates its own trainer.
         on_step: called after each durable step as (step, task, round).
         on_wait: called with a sentence that says whom a task waits for, at once and whenever that changes. By default,
             the sentence is logged.
-        worker: sums updates in a separate process. By default, one is started, and `close` ends it.
+        worker: sums updates in a separate process. By default, a new worker is started, and `close` stops it.
         masked_only: refuse to train where validators would read this organisation's updates.
-        keep: "horizon" deletes from `store` and `private` what is past a task's horizon; "all" deletes nothing. Nothing
-            is deleted from a store that also holds another organisation's blobs.
+        keep: "horizon" deletes from `store` and `private` the files of rounds older than a task's `horizon_rounds`;
+            "all" deletes nothing. Nothing is deleted from a store that also holds another organisation's blobs.
         is_dismissed: returns whether the other organisations have dismissed this one.
         rules: the privacy rules that an analysis must meet before the organisation joins it.
         spent: the file that records the spent privacy budgets. Without it, only the ledger records them.
@@ -196,7 +196,8 @@ class Participant:
 
         Args:
             organisation: the folder with ``connection.json``, ``msp`` and ``participant.json``.
-            trainer: trains and evaluates on the organisation's data in `run`; `train` makes one.
+            trainer: trains and evaluates on the organisation's data in `run`; the method `train` creates its own
+                trainer.
             on_step: called after each durable step as (step, task, round).
             masked_only: refuse to train where validators would read this organisation's updates; ``participant.json``
                 can set this for all tasks.
@@ -230,13 +231,14 @@ class Participant:
                 `torch.nn.Module`, with `input`, the shape of one example; `weights_of(model)`, to train any model with
                 your own code; the result of `describe_mlp`; or the `model` field of a task file, such as
                 `{"kind": "logistic"}`.
-            accept: The check to waive, or a list of them; True waives both. `revealed-update`: with other tasks, it
-                reveals an organisation's update. `site-column`: a column of an analysis identifies the organisations.
+            accept: The check to waive, or a list of them; True waives both. `revealed-update` allows a task whose sums,
+                combined with those of other tasks, reveal an organisation's update. `site-column` allows an analysis
+                with a column that identifies the organisations.
             fields: Each field of a task file is a keyword, with the same checks; `fabric-fl task fields` lists them.
 
         Returns:
-            The task. If `data` names a schema whose records must be counted first, the task that counts them: this
-            object's `train` then creates the task itself.
+            The new task. If `data` names a schema whose records must be counted first, the preliminary task that counts
+            them is returned instead, and this object's `train` creates the main task later.
 
         Raises:
             TaskFileError: A field is unknown or wrong.
@@ -270,7 +272,7 @@ class Participant:
                 for a task with a schema a table. Without data, the trainer that was given to `connect` is used; without
                 either, the organisation only validates. For a task from `weights_of`, whatever your `fit` takes.
             holdout: Data that are never trained on, or a share of `data` such as 0.2. The organisation scores the
-                others' updates on them, and gives no scores without them.
+                others' updates on these data, and gives no scores without a holdout.
             stop: See `run`.
             accept: See `run`.
             without_noise: See `run`.
@@ -367,8 +369,8 @@ class Participant:
         """Order units of a provider's service at its listed price, and lock the tokens; see `fabric-fl docs market`.
 
         Args:
-            provider: Its name or MSP ID.
-            service: A name from its price list.
+            provider: The provider's name or MSP ID.
+            service: A name from the provider's price list.
             quantity: Units of the service.
             job: What the order is for, in a line; the service by default.
             request_id: Names the order, so that a repetition orders once.
@@ -381,8 +383,8 @@ class Participant:
         """Offer tokens for money, and lock them; see `fabric-fl docs market`.
 
         Args:
-            tokens: How many are for sale.
-            price: For all of them, in the currency's smallest unit: 1000 is ten euros.
+            tokens: The number of tokens for sale.
+            price: The total price, in the currency's smallest unit: 1000 is ten euros.
             currency: Three letters of ISO 4217.
             terms: How the money is to be paid, in a line.
             request_id: Names the offer, so that a repetition offers once.
@@ -425,10 +427,10 @@ class Participant:
                 not waive that. This is checked once, before joining.
             JobRunningError: another process takes part in the task from the same private folder.
             ApprovalMissing: an approver of this organisation has declined the task or withdrawn an approval; or
-                participant.json says `"approval": "always"`, and there is none.
+                participant.json says `"approval": "always"`, and no approval was given.
             NotNamedError: the task names this organisation neither as trainer nor as validator.
-            FabricFLError: the data do not fit, training diverged, or the store is full. Nothing is lost: correct the
-                cause and run again.
+            FabricFLError: the data do not fit the task's model, training diverged, or the store is full. Nothing is
+                lost: correct the cause and run again.
         """
         self._restore_original_trainer()
         return workflow.run(self._member, task, RunOptions(stop, accept, without_noise, progress, approval))
@@ -461,8 +463,8 @@ class Participant:
         Returns:
             For an array, the model's outputs.
             For one record, the probabilities of `yes` and `no` or of a category's levels, or the target's value.
-            For a DataFrame, one with these as columns and the same rows. For a file or a cursor, lists by name,
-            with each record's row number under `row`. A record that lacks a required value gets NaN.
+            For a DataFrame, a DataFrame with the same rows and these predictions as columns. For a file or a cursor,
+            lists by name, with each record's row number under `row`. A record that lacks a required value gets NaN.
 
         Raises:
             LearningError: A record does not fit the task.
@@ -480,14 +482,15 @@ class Participant:
             state: The numbers that describe the situation, as in the logs.
 
         Raises:
-            LearningError: The task learns no rule, or the state is not as in the logs.
+            LearningError: The task learns no policy, or the state does not have the form of the logged states.
         """
         return inference.best_action(model, state)
 
     def module(self, model: CommittedModel) -> Any:
         """Return a committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`.
 
-        With own code, it is of the kind that you gave to `train`; before that call, arrays by name.
+        In a task trained with your own code, the result has the type of the `model` that you passed to `train`. Before
+        `train` has been called, it is a dict of arrays by name.
 
         Raises:
             ModelError: The task's PyTorch module is not known here, and its factory is not allowed.
@@ -498,8 +501,8 @@ class Participant:
         """Compare a committed model with one that this organisation trains only on its own data.
 
         Both start from the same weights, train for as many rounds, and are tested on the held-out records. If a ridge
-        regression is better than the organisation's own network, it is used instead. The result stays in the private
-        folder.
+        regression is better than the organisation's own neural network, the regression is compared instead. The result
+        stays in the private folder.
 
         Args:
             task: ID of the task.
@@ -590,7 +593,7 @@ class Participant:
     ) -> None:
         """Create a trainer for a task from the data passed to `train`, and make it the current trainer.
 
-        It takes over a `table` that was read before, because a database cursor can be read only once.
+        The trainer reuses a `table` that was read before, because a database cursor can be read only once.
         """
         if task.id in self.creator.modules and data is not None:
             options = {"model": deepcopy(self.creator.modules[task.id]), **options}
@@ -689,7 +692,7 @@ class Participant:
             stop: ends the waiting when it is set.
 
         Returns:
-            Whether it exists. False if `stop` was set, or this organisation has left.
+            Whether the task exists. False if `stop` was set, or this organisation has left.
         """
         return workflow.await_task(self._member, task, counting, stop)
 

@@ -48,7 +48,7 @@ def load_plugin(kind: str) -> Plugin | None:
     """Load the plug-in for a kind of model, or return None if no installed package provides it.
 
     Raises:
-        AddedKindError: Several packages add it, or the one that does cannot be imported.
+        AddedKindError: Several packages provide this kind, or its package cannot be imported.
     """
     from importlib.metadata import entry_points  # This import is slow, and most programs do not need it.
 

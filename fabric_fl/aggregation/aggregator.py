@@ -52,7 +52,7 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
 
     Raises:
         AggregationError: FL-AGGREGATE-UNAVAILABLE if files are missing or do not match their digests;
-            FL-AGGREGATE-EMPTY if no update is valid, the rule needs more updates, or it excludes all of them;
+            FL-AGGREGATE-EMPTY if no update is valid, the rule needs more updates, or the rule excludes all updates;
             FL-AGGREGATE-NOT-FINITE, FL-AGGREGATE-CAPACITY, FL-AGGREGATE-STEP, FL-AGGREGATE-RULE,
             FL-AGGREGATE-FLUSH-TO-ZERO, FL-AGGREGATE-THREADS.
     """

@@ -52,8 +52,9 @@ class UpdatePass:
         layout: Names and shapes of the model's tensors.
         blocks: Offset and length of each block, in elements.
         threads: Number of threads. That many blocks are in progress at once, each in a buffer (see `buffer_index`).
-        rows: The participants in each summand: a single participant, or a whole group in a masked round.
-        num_examples: Number of training examples of each summand.
+        rows: The participants behind each term of the round's sum: a single participant, or a whole group in a masked
+            round.
+        num_examples: Number of training examples behind each of these terms.
     """
 
     def __init__(self, inputs: RoundInputs, updates: Sequence[UpdateInput]) -> None:

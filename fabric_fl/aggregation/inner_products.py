@@ -22,7 +22,7 @@ class Products:
 
     Args:
         count: Number of updates.
-        pairs: Whether to compute products of different updates too, as `distances` requires.
+        pairs: Whether to compute the inner products between different updates too, as `distances` requires.
     """
 
     def __init__(self, count: int, *, pairs: bool) -> None:

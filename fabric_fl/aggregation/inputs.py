@@ -47,7 +47,7 @@ class RoundInputs:
     Attributes:
         base: Digest of the model that the updates were trained from, as the round's record states it.
         model: The last committed model, or the initial one.
-        state: The last committed server state; None before the first commit, when it is made from `model`.
+        state: The last committed server state; None before the first commit, when the state is derived from `model`.
         f: Fraction bits of the quantisation.
         bound: The largest magnitude of a quantised value.
         server: Specification of the task's server optimiser; see `server_step`.
@@ -153,8 +153,8 @@ class AggregationResult:
     """The outcome of a round as one validator computed it.
 
     Attributes:
-        aggregate: A, the digest of the sum. Knowing it proves that a validator computed the sum, so it stays secret
-            until Commit.
+        aggregate: The digest of the summed updates (A). Knowing this digest proves that a validator computed the sum,
+            so it stays secret until the round is committed.
         included: Participants whose updates were summed, sorted.
         refused: The rejection code of each excluded update, by participant.
         result: The result digest, on which a quorum of validators must agree.

@@ -29,7 +29,8 @@ def millionths(value: float) -> int:
 def encode_metrics(values: Mapping[str, float]) -> dict[str, int]:
     """Encode metrics for the ledger as integer millionths, with an extra entry of digits for tiny or huge values.
 
-    Digits are added from a tenth of the cap, so that all validators have them if the median is capped.
+    Millionths are capped. A large value gets the extra entry once it reaches a tenth of the cap, so that validators
+    with similar values all have that entry when their median is capped.
     """
     encoded = {name: millionths(value) for name, value in values.items()}
     for name, value in values.items():

@@ -72,10 +72,11 @@ def run(steps: Sequence[Step], count: int, threads: int) -> None:
 
 
 class _Run:
-    """The threads' shared state in one run. A waiting thread's core goes idle, which costs as much as a small block.
+    """The state that threads share while they take a series of blocks through the pipeline's steps.
 
-    This object has no reference cycles unless a step raised. Buffers are therefore freed as soon as the run ends, and
-    the next run reuses them while they are still in the CPU cache.
+    Waiting is costly: letting a thread's core go idle takes as long as processing a small block. This object has no
+    reference cycles unless a step raised. Buffers are therefore freed as soon as the run ends, and the next run reuses
+    them while they are still in the CPU cache.
     """
 
     def __init__(self, steps: Sequence[Step], count: int) -> None:

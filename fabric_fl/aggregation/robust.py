@@ -190,7 +190,7 @@ def robust_rule(spec: Mapping[str, str | int]) -> Rule:
     """Build the aggregation rule from a task's specification, e.g. `{"rule": "krum", "byzantine": 1}`.
 
     Raises:
-        AggregationError: The rule, or a parameter of it, is unknown here.
+        AggregationError: This version does not know the rule or one of its parameters.
     """
     match dict(spec):
         case {"rule": "none" | "norm-bound", "heaviest": int(heaviest)}:

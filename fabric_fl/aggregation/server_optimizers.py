@@ -89,7 +89,8 @@ class FedAvgM:
 class FedAdagrad:
     """v <- v + d^2; w <- w - learning_rate * d / (sqrt(v) + epsilon).
 
-    As in the paper's experiments, there is no momentum. `epsilon` is the paper's tau.
+    As in the experiments of "Adaptive Federated Optimization" (Reddi et al.), there is no momentum. `epsilon` is the
+    paper's tau.
     """
 
     learning_rate: float

@@ -32,7 +32,8 @@ class Adder:
 
     The method depends on the largest possible sum: the total weight times the block's largest magnitude. If that fits
     int32, no conversion is needed. Below 2^53, every partial sum is exact in float64, whatever order and fused
-    operations the linear algebra library uses, and this takes two thirds of the time of int64. Larger sums use int64.
+    operations the linear algebra library uses, and summing in float64 takes two thirds of the time of int64. Larger
+    sums use int64.
     """
 
     def __init__(self, count: int) -> None:

@@ -27,10 +27,10 @@ class ApprovalsUnavailableError(FabricFLError):
 
 @dataclass(frozen=True)
 class ApprovalPolicy:
-    """The approvals in an organisation's folder.
+    """The check of whether an organisation's approvers allow a job, from the approvals in its folder.
 
-    Their code is loaded only if the profile requires approvals, or the folder has a request or decision about the
-    question. If it cannot be loaded then, the job stops.
+    The code that reads approvals is loaded only if the profile requires approvals, or the folder has a request or
+    decision about the question. If that code is needed and cannot be loaded, the job stops.
 
     Attributes:
         profile: The organisation's folder; None for an organisation without one, which has no approvers.
@@ -44,7 +44,7 @@ class ApprovalPolicy:
         """Stop a job whose question an approver has declined, or whose approval was withdrawn.
 
         Raises:
-            ApprovalMissing: It names the approver and the reason.
+            ApprovalMissing: An approver has refused. The message names the approver and the reason.
         """
         if self.profile is not None and (self.profile / APPROVALS_FOLDER / question).exists():
             _import_approval_function("require_no_refusal")(self.profile, question)
@@ -54,7 +54,7 @@ class ApprovalPolicy:
 
         Args:
             task: The task that the organisation is about to join.
-            table: The trainer's `OwnTable`; None if it has other data.
+            table: The trainer's `OwnTable`; None if the trainer's data are not a table.
             given: The digest that the caller has passed.
             notify: Receives the warning if the job takes part without an approval.
 

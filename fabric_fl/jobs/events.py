@@ -73,7 +73,8 @@ class Wakeups:
     def wait(self, seconds: float, awaited: Mapping[str, int], defer_s: float = 0.0) -> None:
         """Block until events show enough calls of one of the task's contract functions, or until the timeout.
 
-        A function must be called as often as `awaited` says, or once if it is not named there.
+        The wait ends when a function has been called as often as `awaited` says. One call is enough for a function that
+        `awaited` does not list.
 
         Args:
             seconds: The timeout.

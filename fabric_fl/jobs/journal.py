@@ -320,7 +320,7 @@ def make_folder(folder: Path) -> None:
     """Create a folder that only its owner can read, and fsync its parent so that it survives a power cut.
 
     Raises:
-        JournalError: It cannot be created.
+        JournalError: The folder cannot be created.
     """
     if folder.is_dir():
         return

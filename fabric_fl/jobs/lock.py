@@ -76,7 +76,7 @@ def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = Non
             held lock is an error.
 
     Raises:
-        JobRunningError: Another process takes part.
+        JobRunningError: Another process holds the lock, and `waits` is not given.
         JournalError: The folder cannot be made.
     """
     folder = private / task

@@ -13,7 +13,7 @@ class PhaseTimer:
     Args:
         seconds: how long a phase may last before this process votes.
         outage_ended: returns when the ledger's last outage ended, by `time.monotonic`. Every phase starts again then,
-            because the others could not act either.
+            because the other organisations could not act during the outage either.
     """
 
     def __init__(self, seconds: float, outage_ended: Callable[[], float] = lambda: -math.inf) -> None:

@@ -84,7 +84,7 @@ class SpentFile:
         """Return the spent privacy budget of each purpose; an empty dictionary if there is no file.
 
         Raises:
-            SpentError: It cannot be read.
+            SpentError: The file cannot be read.
         """
         try:
             return _parse_spent_file(json.loads(self.path.read_text(encoding="utf-8")))

@@ -46,9 +46,9 @@ class ExpiredRounds:
 
     Attributes:
         rounds: The number of rounds examined so far.
-        left: Digests of their blobs that remain in the store, because they are needed or could not be deleted.
-        unsettled: Digests of their models whose loss is not yet known, by round number.
-        best: Digest of their best model; empty while no loss is known.
+        left: Digests of those rounds' blobs that remain in the store, because they are needed or could not be deleted.
+        unsettled: Digests of those rounds' models whose loss is not yet known, by round number.
+        best: Digest of the model with the lowest loss among those rounds; empty while no loss is known.
         loss: The best model's loss, in millionths.
     """
 

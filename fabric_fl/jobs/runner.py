@@ -178,7 +178,7 @@ def _cancellation_notice(status: TaskStatus) -> str:
 
 
 class _Refusals:
-    """Distinguish a race or a suspension, both of which pass, from a refusal that would repeat for ever."""
+    """Distinguish transactions rejected because of a race or a suspension from those that will always be rejected."""
 
     def __init__(self, ledger: FLLedger, msp_id: str) -> None:
         self._ledger, self._msp_id = ledger, msp_id

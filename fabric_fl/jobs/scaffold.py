@@ -40,7 +40,7 @@ from fl_chaincode.records import Model
 
 @dataclass(frozen=True)
 class _State:
-    """What an organisation stores when it has trained for a model.
+    """The SCAFFOLD state that an organisation stores after training for one global model.
 
     Attributes:
         number: The number of that model.
@@ -60,7 +60,8 @@ class _State:
 class Scaffold:
     """An organisation's SCAFFOLD correction (its control variate minus the global one) in one task.
 
-    A task without `training.v` keeps the first rule: s is the update before clipping, and K the own number of steps.
+    A task without `training.v` uses the original formula, which takes the organisation's update before clipping and its
+    own number of training steps.
     """
 
     def __init__(self, context: JobContext) -> None:
@@ -147,7 +148,7 @@ class Scaffold:
         """Return the mean update that made a model; None if that model or the one before it has been deleted.
 
         Raises:
-            BlobUnavailableError: It may still come, so the job waits.
+            BlobUnavailableError: A model is missing but may still become available, so the job waits.
         """
         context = self._context
         try:

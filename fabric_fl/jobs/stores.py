@@ -28,7 +28,7 @@ class NamedStores(Mapping[str, BlobStore]):
         settings: The contents of participant.json when the job started.
 
     Raises:
-        As `other_stores`.
+        The same errors as the function `other_stores`.
     """
 
     def __init__(self, settings: ParticipantFile) -> None:

@@ -38,7 +38,7 @@ class UnknownStores:
             model: The model's number. Repeated rounds for one model share one timeout.
 
         Raises:
-            StoreUnknownError: This has lasted for a minute.
+            StoreUnknownError: These updates have been missing for a minute.
         """
         now = self._clock()
         if model != self._model:

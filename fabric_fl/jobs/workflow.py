@@ -55,7 +55,7 @@ def run_initial_counts(member: OrganisationContext, task: str, options: RunOptio
     """Take part in the record counts that precede a task's creation, and wait until the task has been created.
 
     Returns:
-        The ID of the initial counts if the job was stopped there; None if it can continue.
+        The ID of the counting task if the job was stopped during it; None if the job can continue with the main task.
     """
     question = Question(member.ledger, task)
     if question.task is not None or question.counts is None:
@@ -69,8 +69,8 @@ def count_in_one_rank(member: OrganisationContext, task: str, counts: Task, opti
 
     Return whether the task exists afterwards.
 
-    A rank can be another process of the same organisation, or a separate organisation. So every rank tries, rank 0
-    first, and one that finds its organisation's job running waits.
+    A rank can be another process of the same organisation, or a separate organisation. So every rank tries to take
+    part, rank 0 first, and a rank waits if its organisation's job is already running.
     """
     if rank():
         (options.stop or threading.Event()).wait(_HEAD_START_S)

@@ -115,7 +115,7 @@ class BaseTrainer(ABC):
         """Return the held-out examples.
 
         Raises:
-            DataError: There are none (FL-DATA-HOLDOUT).
+            DataError: The trainer has no held-out examples (FL-DATA-HOLDOUT).
         """
         if self._holdout is None:
             raise DataError("this trainer was given no holdout", code="FL-DATA-HOLDOUT")

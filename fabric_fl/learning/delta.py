@@ -22,7 +22,7 @@ def tensors_of(delta: Mapping[str, ArrayLike] | Iterable[ArrayLike]) -> Tensors:
     """Return arrays as tensors of one type: by their names, or in their order where they have none.
 
     Raises:
-        TrainerError: There is none, or one holds something that is not a number.
+        TrainerError: There are no arrays, or an array holds something that is not a number.
     """
     if isinstance(delta, Mapping):
         named = [(_without_index(str(name)), array) for name, array in delta.items()]

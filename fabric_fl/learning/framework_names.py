@@ -39,7 +39,7 @@ def loss_name(loss: Any) -> str:
     """Return a task's name for a loss: given as a name, a loss object of Keras or PyTorch, or a function of Keras.
 
     Raises:
-        ModelError: A task cannot express it (FL-MODEL-OPTION).
+        ModelError: The argument has no equivalent that a task can specify (FL-MODEL-OPTION).
     """
     if isinstance(loss, str):
         return _SHORT_NAMES.get(loss.lower(), loss)
@@ -72,7 +72,7 @@ def optimizer_fields(optimizer: Any) -> dict[str, Any]:
         optimizer: A name; an optimizer of TensorFlow Federated, Keras or PyTorch; or a function that returns one.
 
     Raises:
-        ModelError: A task cannot express it (FL-MODEL-OPTION).
+        ModelError: The argument has no equivalent that a task can specify (FL-MODEL-OPTION).
     """
     if isinstance(optimizer, str):
         return {"optimizer": optimizer}

@@ -14,7 +14,7 @@ _ROUNDS_KEPT = 2  # A round may be trained again, from the state before it.
 
 
 class LocalState:
-    """The tensors after each of the last rounds, by the number of the model that the round was for.
+    """Tensors that an organisation keeps on disk between rounds, stored by the number of each round's model.
 
     Args:
         folder: Folder for the tensors, used for nothing else.
@@ -50,7 +50,7 @@ class LocalState:
         """Store tensors durably, as float32, and delete older ones that no round can need.
 
         Raises:
-            LearningError: They cannot be written.
+            LearningError: The tensors cannot be written.
         """
         try:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -31,7 +31,7 @@ def check_metrics(loss: str, names: Iterable[str]) -> None:
     """Raise ModelError for a metric name that cannot be computed for a model with this loss.
 
     Raises:
-        ModelError: There is such a name.
+        ModelError: A metric cannot be computed with this loss.
     """
     for name in names:
         if not is_known(loss, name):
@@ -46,7 +46,7 @@ def check_metrics(loss: str, names: Iterable[str]) -> None:
 def warn_of_logits(loss: str, outputs: Array) -> None:
     """Warn if a crossentropy needs probabilities and some of a model's outputs are below 0 or above 1.
 
-    It is no error, because the outputs may be probabilities for the real data.
+    This is only a warning, because the outputs may be probabilities for the real data.
     """
     if loss.endswith("crossentropy") and outputs.size and not -1e-4 <= outputs.min() <= outputs.max() <= 1 + 1e-4:
         logger.warning(

@@ -254,7 +254,7 @@ def require_sgd(task: TrainingTask) -> None:
     """Refuse a task that asks for another optimizer than gradient descent.
 
     Raises:
-        ModelError: It does (FL-MODEL-OPTION).
+        ModelError: The task names another optimizer (FL-MODEL-OPTION).
     """
     if task.optimizer not in OPTIMIZERS:
         message = f"this trainer supports the optimizer {', '.join(OPTIMIZERS)}, not {task.optimizer!r}"

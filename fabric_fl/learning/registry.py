@@ -341,10 +341,10 @@ def require_kind(name: str, architecture: str = "") -> None:
 
     Args:
         name: The kind of a task's model.
-        architecture: As the task's record has it, which names the package.
+        architecture: The architecture from the task's record, which names the plug-in's package.
 
     Raises:
-        AddedKindError: Its message names the package.
+        AddedKindError: The package is missing or unusable. The message names it.
     """
     if name in KINDS or name in CROSSED:
         return
@@ -368,10 +368,10 @@ def part_of(kind: str, part: str, architecture: str = "") -> Any:
     Args:
         kind: Name of the model's kind.
         part: An attribute of `Kind`.
-        architecture: As the task's record has it: it names the package that adds a kind.
+        architecture: The architecture from the task's record, which names the plug-in's package if there is one.
 
     Raises:
-        ModelError: The kind has none (FL-MODEL-KIND).
+        ModelError: The kind has no such function (FL-MODEL-KIND).
         AddedKindError: Another package adds the kind, and is not installed here.
     """
     if text := getattr(kind_of(kind), part):
@@ -389,7 +389,7 @@ def require_optimizer(kind: str, optimizer: str, *, noise: bool = False) -> None
         noise: Whether the task uses DP-SGD, which supports fewer optimizers.
 
     Raises:
-        ModelError: The message lists the supported ones (FL-MODEL-OPTION).
+        ModelError: The choice is not supported. The message lists the supported ones (FL-MODEL-OPTION).
     """
     known = kind_of(kind)
     text = "fabric_fl.learning.privacy.dp_sgd:OPTIMIZERS" if noise and known.trainers else known.optimizers
@@ -400,7 +400,7 @@ def require_loss(kind: str, loss: str) -> None:
     """Refuse, before a task is created, a loss that no trainer of this kind computes.
 
     Raises:
-        ModelError: The message lists the supported ones (FL-MODEL-OPTION).
+        ModelError: The choice is not supported. The message lists the supported ones (FL-MODEL-OPTION).
     """
     _require_one_of(kind_of(kind).losses, loss, f"a model of the kind {kind} has the loss")
 

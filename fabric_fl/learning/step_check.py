@@ -35,7 +35,7 @@ def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], 
         rebuilt: Trains with those that the task describes.
 
     Raises:
-        ModelError: It names the weights that differ (FL-MODEL-OPTION).
+        ModelError: Some weights differ, and the message names them (FL-MODEL-OPTION).
     """
     expected = own(start)
     differing = _differing_weight_names(names, start, expected, rebuilt(start))

@@ -131,8 +131,8 @@ class TrainResult:
 
     Attributes:
         delta: Initial minus final weights, float32 or float64.
-        num_examples: See above.
-        metrics: See above.
+        num_examples: The number of examples that were trained on.
+        metrics: Metrics on the training data.
     """
 
     delta: Tensors
@@ -160,7 +160,7 @@ class Trainer(Protocol):
         """Check before the first round that the data fit the task and its model.
 
         Raises:
-            LearningError: What is wrong, and what to do about it.
+            LearningError: The data cannot be used with the task or its model. The error gives the cause and a remedy.
         """
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
@@ -188,8 +188,10 @@ class OptionalMethods(Protocol):
 
     Attributes:
         table: The organisation's own table, an `OwnTable`. Without it, there are no initial counts.
-        adds_noise: Whether it does what `TrainingTask.privacy` asks for. Without it, it takes part in no such task.
-        corrects_drift: Whether it implements `TrainingTask.algorithm`. Without it, it takes part in no such task.
+        adds_noise: Whether the trainer implements `TrainingTask.privacy`. A trainer without this attribute takes part
+            in no task with privacy noise.
+        corrects_drift: Whether the trainer implements `TrainingTask.algorithm`. A trainer without this attribute takes
+            part in no task with FedProx or SCAFFOLD.
     """
 
     table: OwnTable | None
@@ -199,20 +201,22 @@ class OptionalMethods(Protocol):
     def num_examples(self, task: TrainingTask) -> int:
         """Return how many examples there are to train on.
 
-        A masked task asks before the first round. Without this method the number is that of a first training.
+        A masked task calls this before the first round. Without this method, the trainer trains once and the number is
+        taken from the result.
         """
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
         """Return the version number of the organisation's table, which rises by one when ten patients are new.
 
-        `tables` has the numbers with which the organisation has joined other tasks. Without this method it is 1.
+        `tables` has the numbers with which the organisation has joined other tasks. Without this method the version
+        number is 1.
         """
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
         """Return whether `train` can return without waiting; with no seed, whether `check` and `num_examples` can.
 
-        If not, start their work in the background; this method is called again. Without this method the organisation
-        does nothing else while it trains.
+        If the answer is False, start the work in the background; this method is called again later. Without this method
+        the organisation does nothing else while it trains.
         """
 
     def select(self, choose: Callable[[Iterable[tuple[Array, Array]]], npt.NDArray[np.bool_]]) -> bool:
@@ -225,7 +229,8 @@ class OptionalMethods(Protocol):
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
         """Return the gradient of the holdout's mean loss by each weight; zeros for weights that are not trained.
 
-        Scoring a round then takes one gradient. Without this method it takes four losses for each update.
+        Scoring a round then needs one gradient. Without this method, scoring evaluates the loss four times for each
+        update.
         """
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
@@ -250,8 +255,9 @@ class OptionalMethods(Protocol):
     def together(self, name: str) -> AbstractContextManager[bool]:
         """Train in several processes until the block ends; yield whether this one sends the transactions.
 
-        `name` is the same for all processes of one organisation in one task. In the others, entering the block returns
-        when the first has left it. Without this method, one process trains.
+        `name` is the same for all processes of one organisation in one task. In the processes that send no
+        transactions, entering the block returns only when the sending process has left it. Without this method, one
+        process trains.
         """
 
     def keep_in(self, private: Path) -> None:
@@ -334,7 +340,7 @@ def make_update(
     """Quantise a training result, clip it to the task's norm bound if any, and return it as an update blob.
 
     Raises:
-        NotFiniteError: It holds NaN or infinity.
+        NotFiniteError: The update holds NaN or infinity.
     """
     header = UpdateHeader(task, round, participant, base, result.num_examples, f)
     q = quantise(result.delta, f, bound)

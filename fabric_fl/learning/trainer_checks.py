@@ -30,9 +30,9 @@ def train_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob, s
     """Train, and return an update with the model's names and shapes.
 
     Raises:
-        TrainerError: The trainer returned something else.
-        DataError: It has trained on more examples than the task allows.
-        LearningError: What the trainer itself refuses.
+        TrainerError: The trainer's result is not such an update.
+        DataError: The trainer has trained on more examples than the task allows.
+        LearningError: The trainer itself raised this error.
     """
     method = _method_label(trainer, "train")
     result: Any = trainer.train(task, model, seed)
@@ -75,7 +75,7 @@ def require_count(count: Any, prefix: str) -> int:
     """Return a trainer's reported number of examples as an int, after checking that it is at least 1.
 
     Raises:
-        TrainerError: It is not a number, or below 1. The message begins with `prefix`.
+        TrainerError: The value is not a number, or is below 1. The message begins with `prefix`.
     """
     try:
         number = int(count)
@@ -102,7 +102,7 @@ def evaluate_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob
 
     Raises:
         TrainerError: The trainer returned something else than numbers by name.
-        LearningError: What the trainer itself refuses.
+        LearningError: The trainer itself raised this error.
     """
     method = _method_label(trainer, "evaluate")
     metrics: Any = trainer.evaluate(task, model)
@@ -130,7 +130,7 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
         compares: Whether the task needs the loss to compare models.
 
     Raises:
-        LearningError: What it returns cannot be used, or the holdout is unfit.
+        LearningError: The result of `evaluate` or the held-out data cannot be used.
     """
     if type(trainer).__module__.startswith("fabric_fl."):
         return
@@ -161,7 +161,7 @@ def validate_gradient(trainer: Trainer, gradient: Any, weights: Tensors) -> Tens
     """Validate the result of `holdout_gradient`, and return it as tensors.
 
     Raises:
-        TrainerError: These are not numbers for each weight.
+        TrainerError: The result is not a numeric gradient for each of the model's weights.
     """
     method = _method_label(trainer, "holdout_gradient")
     if isinstance(gradient, Tensors) and gradient.size == weights.size:
@@ -175,7 +175,7 @@ def validate_predictions(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
     """Validate the result of `holdout_answers`, and return predictions and labels as arrays.
 
     Raises:
-        TrainerError: These are not answers and labels of as many examples.
+        TrainerError: The result is not a pair of predictions and labels for the same number of examples.
     """
     prefix = f"{_method_label(trainer, 'holdout_answers')} returned"
     wanted = "it must return the model's prediction for each held-out example, and the labels"

@@ -72,10 +72,11 @@ def signed_call(
         channel: The channel's name.
         transaction: The transaction's ID.
         check_certificate: Function that rejects a certificate not issued under its organisation's roots, such as
-            `ChannelRoots.require`. The peer could otherwise forge one, so without it every certificate is rejected.
+            `ChannelRoots.require`. The peer could otherwise forge a certificate, so every certificate is rejected if
+            this function is not given.
 
     Raises:
-        As `creator`.
+        The same errors as the function `creator`.
     """
     envelope, identity = _verified_envelope(ask(*_get_transaction_query(channel, transaction)), transaction)
     if check_certificate is None:

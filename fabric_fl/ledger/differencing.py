@@ -123,7 +123,7 @@ def exposed_updates(
 def exposures_to_accept(task: Task, exposures: Sequence[ExposedUpdate], member: str) -> tuple[ExposedUpdate, ...]:
     """Select the exposed updates that a member must accept before it takes part in a masked task.
 
-    These are its own update, and those of organisations that are not trainers of the task.
+    These are the member's own update, and those of organisations that are not trainers of the task.
     """
     return tuple(case for case in exposures if case.member == member or case.member not in task.trainers)
 
@@ -153,7 +153,8 @@ def safe_trainers_hint(
 def _exposures_from_sums(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
     """Yield the members' updates that can be solved for from the masked tasks' group sums.
 
-    An exposure counts only if it uses one of `task`'s sums, or if such a sum could replace one that it uses.
+    An update is yielded only if solving for it uses one of `task`'s sums, or could use one in place of another task's
+    sum.
     """
     tasks = (task, *others)
     sums = dict(zip((task.id for task in tasks), _reduced_sums(tasks, weights), strict=True))

@@ -78,7 +78,7 @@ def named(text: str, names: Mapping[str, str], *, ids: bool = True) -> str:
 def distinct(registered: Mapping[str, str]) -> dict[str, str]:
     """Return the organisations' display names by MSP ID, appending the ID to names that could be confused.
 
-    Invisible marks are dropped, because one that changes the direction of writing reverses the text after it.
+    Invisible marks are dropped, because a mark that changes the direction of writing reverses the text after it.
     """
     visible = {
         msp_id: " ".join("".join(each for each in name if not is_direction_mark(each)).split())

@@ -13,7 +13,7 @@ from fl_chaincode.records import Ballot, Offer, Order, PriceList, Publication
 
 
 class MarketCalls(ContractCalls):
-    """prices:*, orders:*, offers:* and market:*. Orders and offers are named by who made them and their request_id."""
+    """Calls for price lists, orders and token offers. An order or offer is identified by its maker and request ID."""
 
     def publish_prices(self, request_id: str, services: Mapping[str, int], description: str = "") -> Publication:
         """Replace the caller's price list: tokens for one unit of each service."""

@@ -117,7 +117,8 @@ class MaskedTasks:
     def kept_weight(self, task: Task, member: str) -> int | None:
         """Return the aggregation weight that a member must reuse from other masked tasks on the same data, or None.
 
-        Earlier versions changed the weight when the data grew. In that case the most frequent weight is returned.
+        Earlier versions of fabric-fl changed the weight when the data grew. If the tasks' weights therefore differ, the
+        most frequent one is returned.
         """
         joined = [
             other

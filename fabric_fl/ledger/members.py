@@ -27,7 +27,7 @@ _MAX_ID_STEM = 56  # characters of a request_id, before its number
 
 
 class MemberCalls(ContractCalls):
-    """consortium:*, participants:*, declarations:*, privacy:*. A participant is always the caller's organisation."""
+    """Calls for motions, registration, data declarations and privacy budgets, made as the caller's organisation."""
 
     def init_consortium(self) -> Consortium:
         """Write the consortium's initial list of members to the ledger, from the contract's configuration."""
@@ -64,8 +64,8 @@ class MemberCalls(ContractCalls):
     def request_for(self, kind: str, subject: str) -> str:
         """Return the ID under which to vote for a governance motion, so that all votes for it are counted together.
 
-        It is the ID of an open motion, or of a carried one that still holds, or else a new ID. New IDs are
-        deterministic, so two organisations that start at the same moment get the same one.
+        The result is the ID of a matching open motion, or of a carried one that is still in effect, or else a new ID.
+        New IDs are deterministic, so two organisations that start at the same moment get the same one.
         """
         motions = {motion.request_id: motion for motion in self.motions()}
         same = [motion for motion in motions.values() if (motion.kind, motion.subject) == (kind, subject)]

@@ -21,7 +21,7 @@ class MemoryLedger:
     """A thread-safe in-memory chain. `client` returns a ledger client for each organisation.
 
     Args:
-        consortium: MSP ids, as each operator would configure them.
+        consortium: The MSP IDs of the consortium's members.
     """
 
     def __init__(self, consortium: Sequence[str]) -> None:

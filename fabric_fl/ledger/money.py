@@ -37,7 +37,7 @@ def to_minor_units(text: str, currency: str) -> int:
     """Parse a typed amount of money into the currency's smallest unit, such as 1050 cents for "10.5" euros.
 
     Raises:
-        FabricFLError: It is not a positive amount, or has more decimals than the currency.
+        FabricFLError: The text is not a positive amount, or has more decimals than the currency.
     """
     places = decimals_of(currency)
     match = re.fullmatch(r"([0-9]{1,11})(?:\.([0-9]+))?", text)

@@ -41,7 +41,7 @@ def read_task(value: Any) -> Task:
     """Parse a task's JSON strictly, rejecting fields that only a newer version knows.
 
     Raises:
-        LedgerFormatError: It has a field that this version does not know.
+        LedgerFormatError: The task has a field that this version does not know.
     """
     task = read_listed(value)
     if isinstance(task, NewerTask):
@@ -66,7 +66,7 @@ def require_understood(task: Task, consequence: str) -> None:
         consequence: What cannot be done then, as the start of a sentence.
 
     Raises:
-        LedgerFormatError: It names the task and the field.
+        LedgerFormatError: There is such a field or value. The message names the task and the field.
     """
     if isinstance(task, NewerTask):
         cause = f"this version does not know its {', '.join(task.unknown)}"

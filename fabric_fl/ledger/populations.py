@@ -30,12 +30,12 @@ def populations_on(ledger: FLLedger) -> list[Population]:
 def may_share_people(task: Task, other: Task, same_populations: Collection[str] = ()) -> bool:
     """Return whether the totals of two tasks have to be treated as totals of the same people.
 
-    If both name a population, that decides. Otherwise they are kept apart only if they share no column, or a single
-    one such as `sex`, which is neither a number nor an outcome.
+    If both tasks name a population, the populations decide. Otherwise the people count as different only if the tasks
+    share no column, or a single column such as `sex` that is neither a number nor an outcome.
 
     Args:
-        task: A task.
-        other: Another one.
+        task: The first task.
+        other: The task to compare it with.
         same_populations: IDs of other populations that have patients of the first task.
     """
     one, two = _population_and_columns(task.data), _population_and_columns(other.data)

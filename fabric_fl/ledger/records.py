@@ -43,7 +43,7 @@ class RecordVersion:
 
 
 class RecordCalls(ContractCalls):
-    """records:* and fl:Describe."""
+    """Queries for any kind of ledger record and its history (records:*), and the contract's self-description."""
 
     def record(self, key: str) -> dict[str, Any]:
         """Return the JSON of the record under a key, such as round/t1/00000001."""
@@ -59,7 +59,8 @@ class RecordCalls(ContractCalls):
     ) -> RecordPage[R]:
         """Return a page of the records of a kind whose fields have these values.
 
-        A page can hold fewer than `size` records and still not be the last: only its bookmark says that.
+        A page can hold fewer than `size` records and still not be the last: only a `bookmark` of None marks the last
+        page.
         """
         query = {"kind": kind.PREFIX, "size": size} | ({"where": dict(where)} if where else {})
         query |= {"bookmark": bookmark} if bookmark is not None else {}

@@ -153,7 +153,8 @@ class TaskStatus(Answer):
     def awaited(self) -> Mapping[str, int]:
         """The number of contract calls that the round needs before its next phase, keyed by the function's name.
 
-        A call of any other function may matter at once. Large updates are fetched while the others are still revealed.
+        A job wakes up when that many calls have arrived, or at any call of a function that is not listed. For a large
+        model the number of reveals is 1, so that each update is fetched as soon as it is revealed.
         """
         round_ = self.round
         if round_.status == WAITING:

@@ -9,7 +9,7 @@ from fl_chaincode.records import Approval, Entry, Issue, Spending, Transfer
 
 
 class TokenCalls(ContractCalls):
-    """tokens:*. A request_id makes a call repeatable: the same one with the same content acts once."""
+    """Calls of the contract's token functions. A call repeated with the same request ID and content acts only once."""
 
     def issue(self, request_id: str, to: str, amount: int) -> Issue:
         """Vote to issue tokens; they are issued when a majority of the consortium has voted for it."""

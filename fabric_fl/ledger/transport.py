@@ -72,7 +72,8 @@ class ContractCalls:
         has_answered: Whether the contract has answered any call yet.
         outage_ended: When it last answered after an outage, by `time.monotonic`; minus infinity if there was none.
 
-    Every method raises LedgerRefused where the contract refuses, and a GatewayError when patience has ended.
+    Every method raises LedgerRefused where the contract refuses, and a GatewayError if a call still fails after
+    `patience` seconds.
     """
 
     def __init__(self, contract: Contract, *, patience: float = PATIENCE) -> None:

@@ -15,7 +15,7 @@ class Weights:
     """The weights with which the trainers of a task have joined. They never change, so they are read once.
 
     Args:
-        ledger: read, never written.
+        ledger: the ledger client, which is only read.
         task: the task's id.
     """
 

@@ -85,7 +85,8 @@ def score_gains(
         evaluate: Function that returns a model's metrics on the held-out records, including `loss`.
         gradient: Function that returns the gradient of that loss; None if the trainer has none.
         held: The cache of the previous round's updates and model, which is refilled with this round's.
-        merit: Whether to give the two scores of the rule `merit`, and not the one of `standing`.
+        merit: Whether to use the scoring rule `merit`, which gives each update's gain and the new part of that gain,
+            instead of the rule `standing`, which gives a single score.
         aborted: The unmasked updates of each aborted run for the same model, the oldest run first.
         scale: The factor of all scores, from `score_scale`.
 
@@ -176,7 +177,8 @@ class Movements:
 
         Args:
             loss: The loss of a model on the held-out records.
-            gradient: Its gradient by the weights. Without it, the loss is measured at both ends of every movement.
+            gradient: The gradient of that loss with respect to the weights. Without a gradient, the loss is measured
+                before and after each change of the weights.
         """
 
         def gained(movement: Float64) -> float:
@@ -222,7 +224,8 @@ def _add_aborted_updates(
 ) -> tuple[list[Row], list[Origin]]:
     """Return the updates that members could have read before this round, and an `Origin` for each current update.
 
-    The former are the last committed round's updates, followed by each member's first update in the aborted runs.
+    The readable updates are the last committed round's updates, followed by each member's first update in the aborted
+    runs.
     """
     known = list(earlier)
     first: dict[str, Origin] = {}

@@ -42,8 +42,8 @@ class Scores:
 def score_scale(first_loss: float) -> float:
     """Return the factor by which a scorer multiplies its scores, so that millionths express them in any unit.
 
-    It is 1 if the initial model's loss is between 0.01 and 10,000. Otherwise it brings that loss to the nearer of
-    these, so that scorers with similar losses have similar factors.
+    The factor is 1 if the initial model's loss is between 0.01 and 10,000. Otherwise it scales that loss to the nearer
+    of these two limits, so that scorers with similar losses have similar factors.
     """
     size = abs(first_loss)
     return min(max(size, 0.01), 1e4) / size if 1e-50 < size < 1e50 else 1.0

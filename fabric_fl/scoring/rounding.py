@@ -24,8 +24,8 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
     """Return a validator's metrics rounded for publication, so that they reveal less about its held-out records.
 
     Proportions become multiples of 0.2, 0.1, 0.05, 0.02, 0.01 and so on: the smallest of these that is no finer than
-    1/(2√n). Multiples of 1/(2√n) itself would reveal n. Other metrics keep three significant digits.
-    With fewer than `MIN_EXAMPLES` examples, proportions are omitted.
+    1/(2√n), for n held-out examples. Multiples of 1/(2√n) itself would reveal n. Other metrics keep three significant
+    digits. With fewer than `MIN_EXAMPLES` examples, proportions are omitted.
 
     Args:
         metrics: The metrics by name, in millionths.

@@ -74,7 +74,8 @@ class Updates:
 class Held:
     """A cache of one round's updates and model, which scoring needs again in the next round.
 
-    It holds at most 64 MB of updates and 64 MB of model. Larger ones are read from disk whenever they are needed.
+    It holds at most 64 MB of updates and 64 MB of model. Larger updates and models are read from disk whenever they are
+    needed.
     """
 
     def __init__(self) -> None:

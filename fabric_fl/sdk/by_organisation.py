@@ -25,7 +25,8 @@ def options_by_organisation(
         name_of: Returns an organisation's name for its name or MSP ID, or raises `UnknownNameError`.
 
     Raises:
-        OptionError: Only some keys of a dict are organisations, a trainer is missing, or all would get one client.
+        OptionError: Only some keys of a dict are organisations, a trainer is missing, or several trainers would share
+            one `client` object.
     """
     own: dict[str, dict[str, Any]] = {name: {} for name in (*trainers, *others)}
     for option, value in options.items():

@@ -16,7 +16,7 @@ from fabric_fl.models import CommittedModel
 def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Callable[[], Any]) -> Any:
     """Predict with a committed model for one record, a table or feature arrays, as `Participant.predict` does.
 
-    `module` builds the model in its own library.
+    `module` is a function that builds the model as an object of its library, such as Keras.
     """
     task, table = TrainingTask.from_spec(model.task), abilities(trainer).table
     if kind_of(task.kind).own_code:

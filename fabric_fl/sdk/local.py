@@ -128,14 +128,14 @@ class LocalNetwork(Mapping[str, Participant]):
         Args:
             task: ID of the task.
             data: Each trainer's data by its name, as `Participant.train` takes them; or a `ClientData` whose client
-                IDs are the names. Clients have their own data.
+                IDs are the names. A trainer that gets the option `client` needs no data here.
             holdout: A share of each organisation's data, such as 0.2; or held-out data by name, like `data`.
             options: For each organisation's `Participant.train`: one value for all, or a dict by name. `on_round` is
                 called once for each model, in this thread. `progress` shows or hides the progress bar, which by default
                 is shown in a terminal and in a notebook.
 
         Returns:
-            The result of the first trainer, with its own layers and its local metrics.
+            The first trainer's `Result`, which includes that organisation's personalised layers and local metrics.
 
         Raises:
             DataError: A trainer has no data, or data are given for an organisation without a part in the task.

@@ -39,8 +39,8 @@ class Score:
     """One organisation's contribution to a task, and its payment.
 
     Attributes:
-        name: Its registered name.
-        msp_id: Its MSP ID.
+        name: The organisation's registered name.
+        msp_id: The organisation's MSP ID.
         contribution: Value of its work so far; 1 is average. None if it was not scored.
         payment: Tokens that it received, for training and for checking.
         checking: The part of the payment that was for checking.
@@ -120,7 +120,7 @@ class History(PrintableTable, list[dict[str, Any]]):
     A row has `model`, `round`, `trainers` and `digest`. Once validators have measured the model, it also has:
 
     - `mean`: each metric's mean, weighted by the validators' held-out records. It is empty if the task does not reveal
-      their numbers.
+    the numbers of records.
     - `validators`: each one's own metrics and `examples`, by its name.
     - `loss`, the other metrics and `examples`: the median of the validators, which decisions use.
     """
@@ -133,7 +133,7 @@ class History(PrintableTable, list[dict[str, Any]]):
         """Draw a metric's mean and range over the models, and return matplotlib's axes.
 
         Args:
-            metric: Its name, such as `loss`; by default, the most informative one.
+            metric: The metric's name, such as `loss`; by default, the most informative one.
         """
         if self._task is None:
             raise FabricFLError("this history has no task", code="FL-NOTEBOOK-METRIC", remedy="Plot `result.history`.")
@@ -190,8 +190,9 @@ class Result:
     def model(self) -> Any:
         """The last committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`.
 
-        With own code, it is a new object of your kind; a list of arrays for a client; otherwise arrays by name.
-        If the task has `own` layers, these are the organisation's.
+        In a task trained with your own code, it is a new object of the same type as your model, a list of arrays if you
+        passed a `client`, and otherwise a dict of arrays by name. Personalised layers (the task's `own`) have this
+        organisation's weights.
         """
         return self._build()
 

@@ -85,7 +85,7 @@ class RoundCaller:
     def _load_model(self, number: int) -> Any:
         """Load a committed model for `on_round`. If retention deleted it, raise an error and skip all such old models.
 
-        Otherwise the job would wait for each of them in turn.
+        Without skipping, the job would wait for each deleted model in turn.
         """
         try:
             return self._load(number)
@@ -151,7 +151,7 @@ def require_function(on_round: Any) -> OnRound:
     """Return `on_round` after checking that it is callable.
 
     Raises:
-        OptionError: It cannot be called.
+        OptionError: `on_round` is not callable.
     """
     if not callable(on_round):
         raise OptionError(

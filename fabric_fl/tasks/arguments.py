@@ -39,7 +39,8 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
 
     Args:
         model: A model object, or the `model` field of a task file, or None.
-        arguments: The other fields, and those of `loss`, the optimizers and a PyTorch module.
+        arguments: The other keyword arguments: fields of a task file, `loss`, the optimizers, and the options of a
+            PyTorch module.
         fetch: Fetches the model of an earlier task, for `{"from": TASK}`.
 
     Raises:

@@ -29,7 +29,7 @@ def next_task(
 
     Args:
         task: The task that is continued.
-        head: Its head record, which names the newest model.
+        head: That task's head record, which names the newest model.
         newest: The blob of the newest committed model, from which the new task starts.
         name: The new task's id.
         without: Organisations that no longer train or validate.

@@ -52,8 +52,8 @@ def declare_data(
 
     Raises:
         DataError: The file cannot be read, or has no arrays x and y of equal length.
-        TableError: It is neither arrays nor a table.
-        LedgerRefused: The contract refuses it.
+        TableError: The file holds neither arrays nor a table.
+        LedgerRefused: The contract rejects the declaration.
     """
     key = declaring_key(private or _user_state_dir(msp_id))
     digest, plain = _keyed_and_plain_digests(data, key)
@@ -110,7 +110,7 @@ def plain_digest(data: Path) -> str:
     """Return the SHA-256 of a file, or of a packed folder's concatenated files. It is for local use only.
 
     Raises:
-        DataError: It cannot be read.
+        DataError: The file or folder cannot be read.
     """
     return _keyed_and_plain_digests(data, b"")[1]
 

@@ -51,7 +51,7 @@ def calibrate_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds:
     """Return the smallest noise multiplier, to three decimals, with which all rounds fit a privacy budget.
 
     Raises:
-        FabricFLError: No noise is enough (FL-PRIVACY-SPEC).
+        FabricFLError: No noise multiplier is large enough (FL-PRIVACY-SPEC).
     """
 
     def fits(thousandths: int) -> bool:
@@ -90,7 +90,7 @@ def require_no_task_without_noise(ledger: FLLedger, msp_id: str) -> None:
     """Raise if the organisation trains without DP noise in a running task, which no privacy budget could cover.
 
     Raises:
-        FabricFLError: It names the tasks (FL-PRIVACY-NOISE).
+        FabricFLError: There are such tasks, which the message names (FL-PRIVACY-NOISE).
     """
     running = {head.task for head in ledger.records(Head, {"status": RUNNING})}
     without = [

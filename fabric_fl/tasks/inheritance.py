@@ -21,7 +21,8 @@ _OF_TRAINING = {"optimizer": ("learning_rate", *SETTINGS), "algorithm": ("mu",)}
 def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collection[str]) -> dict[str, Any]:
     """Return a new task's fields, with those that it omits copied from the earlier task that it continues.
 
-    What depends on a field that changes is left to its default, such as the learning rate of another optimizer.
+    A setting that depends on a changed field is not copied: a new optimizer gets its default learning rate, for
+    example.
 
     Args:
         earlier: The task that is continued.

@@ -22,12 +22,12 @@ _ACCEPTED = f"To create it anyway, add {how_to_waive(REVEALED_UPDATE)}; its trai
 def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None = None) -> tuple[str, ...]:
     """Reject a masked task whose sums, combined with those of other tasks, would reveal one member's update.
 
-    Return a warning for each update that they would reveal approximately.
+    Return a warning for each update that these sums would reveal approximately.
 
     Args:
         ledger: The ledger, which is only read.
         spec: The specification for tasks:Create. Other faults in it are left to the contract.
-        ending: ID of a task that the new one replaces. It is ignored if it has not started its first round.
+        ending: ID of a task that the new one replaces. That task is ignored if it has not started its first round.
 
     Raises:
         ExposureError: An update would be revealed. The error names the member, and how to avoid it.

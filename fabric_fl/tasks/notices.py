@@ -31,7 +31,8 @@ def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
 def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Iterator[str]:
     """Yield a warning if a new task has no masking, so that validators can read each organisation's update.
 
-    It takes the draft's fields, because a program must say it before the organisations count their records.
+    This takes a draft's fields rather than a task, because the warning is due before the organisations count their
+    records, when the task does not exist yet.
     """
     if not spec.get("masking"):
         remedy = "choose “Hide the updates”" if in_form else 'add masking={"groups": 1}'

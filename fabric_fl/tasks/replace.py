@@ -62,7 +62,7 @@ def replace_task(
         accept: The checks to waive.
 
     Raises:
-        As `create_task`; ExposureError before anything has changed.
+        The same errors as `create_task`. An ExposureError is raised before anything has changed.
     """
     old = newest_of(ledger, draft.spec["id"])
     if SITE_COLUMN not in waived(accept):
@@ -102,7 +102,7 @@ def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader
     The earlier task's counts are reused if the schema is the same. Otherwise the data are counted anew.
 
     Raises:
-        As `count_data`.
+        The same errors as `count_data`.
     """
     from fabric_fl.tabular.counts_creation import count_data
 

@@ -30,8 +30,8 @@ _SHARED = ("validators", "q", "patience_s", "horizon_rounds", "start")
 def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) -> TaskDraft:
     """Complete a task draft: replace names by MSP IDs and, if the task exists, reuse the defaults it was given.
 
-    Without `validators`, the trainers validate, or seven of them. The same file gives the same task even if a later
-    version changes a default. If the file changes any field, all defaults are the current ones.
+    If the draft names no `validators`, the trainers validate, at most seven of them. The same task file gives the same
+    task even if a later version changes a default. If the file changes any field, all defaults are the current ones.
 
     Args:
         ledger: The ledger, which is only read.

@@ -29,7 +29,7 @@ def require_no_site_column(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
         spec: The specification for tasks:Create.
 
     Raises:
-        SiteColumnError: It names the column and the organisations.
+        SiteColumnError: There is such a column. The message names the column and the organisations.
     """
     kind, data = spec["model"]["kind"], spec.get("data")
     if not kind_of(kind).results or data is None or ledger.find_task(str(spec["id"])) is not None:

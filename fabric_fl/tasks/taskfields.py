@@ -35,7 +35,7 @@ class TaskField:
         meaning: The line that `fabric-fl task fields` prints.
         default: Its value if the file leaves it out; None if the ledger then has no such field.
         otherwise: The default in words, if it depends on other fields.
-        private: The default in a task with `privacy`; None if it is the same.
+        private: The default in a task with `privacy`; None if that is the same as `default`.
         required: Whether every file must have it.
     """
 

@@ -77,7 +77,8 @@ class TaskDraft:
         notes: Warnings about values that the author may have meant differently.
         request: The model that the file asks for; None if it names the model's files.
         defaults: Names of the fields of `spec` that the file omits.
-        uninherited: Of a task that continues another, the draft as earlier versions made it, which inherited nothing.
+        uninherited: For a task that continues another, a function that builds the draft without that task's settings,
+            as earlier versions of fabric-fl did.
     """
 
     spec: dict[str, Any]
@@ -91,7 +92,7 @@ class TaskDraft:
         """Return a copy with a new data specification, which has the initial counts, and the model rebuilt for it.
 
         Raises:
-            FabricFLError: No such model can be made of what was counted.
+            FabricFLError: The requested model cannot be built from these counts.
         """
         spec = self.spec | {"data": terms.to_text()}
         if self.request is None:
@@ -120,22 +121,23 @@ def read_task_file(path: Path, fetch: Fetch | None = None) -> TaskDraft:
     """Parse a YAML task file into a `TaskDraft`. The contract checks the values later, on creation.
 
     The fields are those of the task's record on the ledger. Under `model`, `architecture` and `initial` name files,
-    relative to the task file: the architecture as JSON, the initial weights as a model blob. So does `data`: the schema
-    of all organisations' tables, or the schema of a copied task with its counts. With `data`, `model` may give options
-    of its kind, such as `hidden`, instead of files. Decimals may be quoted or not. `target` and `min_delta` of a stop
-    rule are decimals or per cent, or whole numbers of millionths.
+    relative to the task file: the architecture as JSON, the initial weights as a model blob. `data` also names a file:
+    the schema of all organisations' tables, or the schema of a copied task with its counts. With `data`, `model` may
+    give options of its kind, such as `hidden`, instead of files. Decimals may be quoted or not. `target` and
+    `min_delta` of a stop rule are decimals or per cent, or whole numbers of millionths.
 
-    What the file leaves out has a default. A small network reads the columns of a table. All organisations that train
-    also validate, by majority; of more than seven, seven are drawn. The scoring rule is `standing`, so the task starts
-    when all trainers have joined, unless the file says `start: at once`. All trainers are selected for a round, eight
-    at most where updates are plain. What the kind of model fixes may be left out as well.
+    Omitted fields have defaults. The default model is a small neural network whose inputs are the columns of a table.
+    All organisations that train also validate, by majority; of more than seven, seven are drawn. The scoring rule is
+    `standing`, so the task starts when all trainers have joined, unless the file says `start: at once`. All trainers
+    are selected for a round, eight at most where updates are plain. Fields that the kind of model determines may be
+    omitted as well.
 
     Args:
         path: The file.
         fetch: Fetches the model of an earlier task, for `model: {from: TASK}`.
 
     Raises:
-        TaskFileError: It names file, line and field.
+        TaskFileError: The file is not valid. The message names the file, the line and the field.
     """
     return read_task(load(path, TaskFileError), path, fetch=fetch)
 
@@ -150,14 +152,15 @@ def read_task(
     """Check the parsed fields of a task file and return a `TaskDraft`; `read_task_file` describes the fields.
 
     Args:
-        root: The fields.
-        path: The file that has them. Other files are looked for beside it.
-        described: The model, if a program brings it in place of the field `model`.
-        scoring: The default for `scoring`, if it is not that of task files.
+        root: The parsed top-level mapping of the task file.
+        path: The task file's path. Files that the fields name are looked for relative to it.
+        described: The architecture and initial weights of a model built in Python, used instead of the field `model`.
+        scoring: Default settings for how contributions are scored. The settings in the task's own field `scoring` take
+            precedence.
         fetch: Fetches the model of an earlier task.
 
     Raises:
-        TaskFileError: It names the field.
+        TaskFileError: A field is not valid. The message names the field.
     """
     fields = root.mapping(_REQUIRED, (*_OPTIONAL, *LEDGER_NAMES.values()))
     read = partial(_build_draft, fields, root, path, described, scoring, fetch)
@@ -336,7 +339,8 @@ def _convert_to_decimal_text(part: Any, given: Field | None, decimals: Collectio
 def _convert_stop_rule_to_millionths(part: Any, given: Field) -> Iterator[str]:
     """Convert a stop rule's `target` and `min_delta` to whole millionths, in place.
 
-    An integer already counts as millionths. Yield a warning for one from 1 to 100, which may be meant as per cent.
+    An integer already counts as millionths. Yield a warning for an integer from 1 to 100, which may be meant as per
+    cent.
     """
     if not isinstance(part, dict):
         return

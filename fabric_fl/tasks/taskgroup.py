@@ -27,7 +27,7 @@ _CURVES_ENDING, _BENEFIT_ENDING = "-curves", "-worth"
 
 
 class Tasks(Protocol):
-    """What a question needs of a ledger: `FLLedger`, on a network or on a copy."""
+    """The ledger queries that `Question` needs. `FLLedger` provides them, from a network or from a local copy."""
 
     def find_task(self, task: str, /) -> Task | None:
         """Return the task with this ID; None if there is none."""
@@ -50,7 +50,7 @@ class Question:
     """A question as the ledger has it now. Each part is read once, when it is first used.
 
     Args:
-        ledger: Where its tasks are.
+        ledger: The ledger that holds the question's tasks.
         name: The name that people use: the ID of the task that gives the result.
     """
 
@@ -102,7 +102,7 @@ class Question:
         """The question's main task or, until that is created, the task that collects its initial counts.
 
         Raises:
-            LedgerRefused: There is neither.
+            LedgerRefused: Neither of the two tasks exists.
         """
         return self.task or self.counts or self._ledger.task(self.name)
 
@@ -111,7 +111,7 @@ class Question:
         """The question's state: counting (before its main task exists), running, finished or cancelled.
 
         Raises:
-            LedgerRefused: It has not been asked.
+            LedgerRefused: The ledger has no task for this question.
         """
         head = self._ledger.head(self.current.id)
         if self.task is not None:
@@ -174,7 +174,7 @@ def has_rounded_counts(counts: str | None) -> bool:
 def counts_id(task: str, version: int = 1) -> str:
     """Return the ID of the task that collects a main task's initial counts.
 
-    Version 1 publishes small counts as 0, and version 2 rounds all counts to multiples of three.
+    Version 1 of the counting method publishes small counts as 0, and version 2 rounds all counts to multiples of three.
     """
     return task + _COUNTS_ENDINGS[version]
 
@@ -201,7 +201,7 @@ def require_not_ended(ledger: Tasks, counting: Task) -> None:
     """Raise if a question was ended or withdrawn during its initial counts, so its main task will never exist.
 
     Raises:
-        FabricFLError: FL-TASK-ENDED.
+        FabricFLError: The question has ended without a main task (FL-TASK-ENDED).
     """
     question = Question.of(ledger, counting)
     if question.task is None and question.state == CANCELLED:

@@ -19,7 +19,7 @@ def require_training(spec: Mapping[str, Any]) -> None:
     """Reject a task whose `training` settings are unsupported, such as FedProx with DP noise or SCAFFOLD with Adam.
 
     Raises:
-        ModelError: It says why.
+        ModelError: The settings are not supported. The message gives the reason.
     """
     training, has_noise = spec["training"], "privacy" in spec
     optimizer, algorithm = str(training.get("optimizer")), training.get("algorithm")
@@ -37,10 +37,10 @@ def require_training(spec: Mapping[str, Any]) -> None:
 def require_own_layers(spec: Mapping[str, Any], initial: bytes) -> None:
     """Check a task's `own` patterns, which select the weights that each organisation keeps to itself.
 
-    They must match part of the model, which must be a network that trains without DP noise.
+    The patterns must match part of the model, which must be a neural network that trains without DP noise.
 
     Raises:
-        ModelError: It says why.
+        ModelError: The settings are not supported. The message gives the reason.
     """
     if kind_of(spec["model"]["kind"]).adapter or "privacy" in spec:
         raise _model_option_error(
@@ -55,7 +55,7 @@ def require_measured(loss: str, metric: str) -> list[str]:
     Return the warnings, which are empty for a known metric.
 
     Raises:
-        ModelError: No validator would measure it.
+        ModelError: No validator would measure the metric.
     """
     plain = re.sub(r"^(val|valid|validation|eval|test)_", "", metric)
     if plain != metric and is_known(loss, plain):

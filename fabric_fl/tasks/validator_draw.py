@@ -11,7 +11,8 @@ from fl_chaincode.canonical import H
 def drawn_validators(task: str, trainers: Sequence[str], members: Collection[str]) -> list[str]:
     """Return a task's default validators: its trainers that are members, or all members if no trainer is one.
 
-    Of more than seven, seven are drawn by a hash of the task's ID, so that any member can repeat the draw.
+    If there are more than seven candidates, seven are drawn by a hash of the task's ID, so that any member can repeat
+    the draw.
 
     Args:
         task: ID of the task.

@@ -30,7 +30,7 @@ def require_reference_masks() -> None:
     """Check that this process generates the reference masks of three sample members.
 
     Raises:
-        MaskingError: FL-MASK-SELFTEST.
+        MaskingError: The generated masks differ from the reference (FL-MASK-SELFTEST).
     """
     keys = {member: sample_key(member) for member in MEMBERS}
     public = {member: key.public for member, key in keys.items()}

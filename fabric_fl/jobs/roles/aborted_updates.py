@@ -15,7 +15,7 @@ from fl_chaincode.records import Round
 def aborted_updates(context: JobContext, round_: Round) -> list[list[UpdateInput]]:
     """Fetch the updates of the aborted rounds that tried to produce this round's model: one list each, oldest first.
 
-    A masked round has none, because no single update of it can be read.
+    Nothing is fetched for a masked round, because its individual updates cannot be read.
     """
     if round_.groups is not None:
         return []

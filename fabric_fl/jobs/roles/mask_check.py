@@ -80,7 +80,8 @@ def rehearse_masks(
 def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
     """Yield (member, reason) for each member that made a test of secure aggregation fail.
 
-    Either its masks do not follow from its published pairwise secrets, or most partners derived different secrets.
+    A member is at fault if its masks do not follow from the pairwise secrets that it published, or if most of its
+    partners derived different secrets.
     """
     for member, part in parts.items():
         secrets = {other: bytes.fromhex(secret) for other, secret in (part.secrets or {}).items()}

@@ -148,7 +148,7 @@ class MaskedRole:
     def _require_no_exposure_by_weights(self) -> None:
         """Raise an error if, given the members' weights and table versions, comparing masked sums exposes an update.
 
-        Exposure that follows from the membership itself was checked before this organisation joined.
+        Exposure that follows merely from who takes part in which task was checked before this organisation joined.
         """
         task, others = self._context.task, self._masked_tasks()
         known = {(case.member, case.to) for case in others.exposed(task, use_weights=False)}
@@ -174,7 +174,8 @@ class MaskedRole:
     def _reject_exposures(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
         """Raise ExposureError for updates that comparing masked sums would expose; only warn if that is waived.
 
-        Only cases that this organisation must accept, or that the others cannot see, are considered.
+        An exposure counts if it concerns this organisation or one that does not train in the task, or if only this
+        organisation can detect it, because it knows that two populations share patients.
         """
         context = self._context
         concerned = exposures_to_accept(context.task, shown, context.msp_id)
@@ -196,8 +197,8 @@ class MaskedRole:
         leaves the private folder. So two blobs with the same masks, whose difference would be unmasked, are never
         disclosed, even if the folder was restored from an older backup or is used on two machines.
 
-        The file is handed over only when the round is sealed. Otherwise the last member could read its partners' sum
-        first.
+        The update's file is moved to the blob store only when the round accepts no more updates. Otherwise the last
+        member could read its partners' sum before publishing its own update.
         """
         context = self._context
         masking = self.members()
@@ -218,7 +219,8 @@ class MaskedRole:
     def _aggregation_weight(self, round_: Round) -> int:
         """Return this organisation's weight in all rounds: its number of examples, capped by task and declaration.
 
-        It keeps the weight of its first task with the same data: `masked_weights.py` says why.
+        The weight from earlier masked tasks on the same data is reused, because sums with different weights could be
+        combined to isolate this organisation's update.
         """
         context = self._context
         count = abilities(context.trainer).num_examples
@@ -355,13 +357,14 @@ class MaskedRole:
         return PairMask.of(me, masking.key.secrets(ROUND, task, number, me, others, opened))
 
     def _aborted_round_update(self, round_: Round) -> _EarlierUpdate | None:
-        """Return the masked update of an aborted round for the same model, so that training is not repeated.
+        """Return this organisation's masked update from an aborted round with the same base model, to be masked anew.
 
-        The difference between two sums would reveal changes in a member's data. The update that the ledger names takes
-        precedence over the journal's, which may come from a backup.
+        Training again would be unsafe: subtracting the aborted round's sum of updates from the new round's would reveal
+        changes in a member's data. The update published on the ledger takes precedence over the one in the local
+        journal, which may come from a backup.
 
-        Return None if there is none. If a published update with privacy noise is lost, this charges the privacy budget
-        again on the ledger.
+        Return None if there is no such update. If a published update with privacy noise is lost, this charges the
+        privacy budget again on the ledger.
         """
         context, lost = self._context, False
         for number in range(round_.number - 1, round_.j - 1, -1):  # none, unless there were rounds without a model

@@ -110,7 +110,8 @@ class TrainerRole:
 
         This applies to masked tasks and to those with `sending: sealed`.
 
-        The file stays in the private folder if the round has gone on without it, or its declaration is revoked.
+        The file stays in the private folder if the round has gone on without this update, or the declaration of the
+        training data is revoked.
         """
         context, round_ = self._context, status.round
         published = status.reveals.get(context.msp_id)
@@ -211,8 +212,9 @@ class TrainerRole:
     def _awaits_sponsor(self, status: TaskStatus) -> bool:
         """Return whether to withhold the update because the first two noisy models are no better than a baseline.
 
-        The creator is then asked whether to continue, and confirms by sending its own update. Until then, an
-        organisation that sees the same on its own records sends no update and spends no privacy budget.
+        The task's creator then gets a ModelError that asks whether to continue, and confirms by sending its own update.
+        Until then, an organisation on whose records the models are no better than the baseline sends no update and
+        spends no privacy budget.
         """
         context, task, round_ = self._context, self._context.task, status.round
         if task.privacy is None or round_.j != _TRIAL_MODELS + 1 or context.journal.update(round_.number) is not None:
@@ -447,7 +449,7 @@ def _inherit_own_layers(context: JobContext) -> None:
 def _example_filter(context: JobContext) -> ExampleFilter | None:
     """Return the filter of training records that stops a comparison of masked tasks from exposing single patients.
 
-    Returns None if it is not needed: analyses have their own guard, noise hides single records, and unmasked updates
+    Return None if no filter is needed: analyses have their own guard, noise hides single records, and unmasked updates
     are readable anyway.
     """
     task = context.task

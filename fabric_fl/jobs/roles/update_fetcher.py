@@ -66,7 +66,7 @@ class UpdateFetcher:
             wait_s: Seconds to wait for stores behind a URL; None for no limit. The next call returns later arrivals.
 
         Raises:
-            StoreFullError: there is no room for them.
+            StoreFullError: The local store has no room for the updates.
         """
         arrived: dict[str, UpdateInput] = {}
         self._forget_failed()

@@ -88,8 +88,8 @@ class ValidatorRole:
         lacking: Trainers whose store is not configured here, and whose update no other store has.
         unpublished: Trainers whose digest is on the ledger, and whose file is in no store yet.
         turn_in_s: In how many seconds this organisation acts without an event: to commit, or to look for files again.
-        defer_s: For how many seconds it leaves a commit to another, once enough have attested. Until then it need not
-            read the ledger.
+        defer_s: Seconds for which this organisation leaves the commit to another validator, once a quorum has attested.
+            During that time it need not read the ledger.
 
     Args:
         context: The job's context.
@@ -409,8 +409,8 @@ class ValidatorRole:
     def _turn_in_s(self, status: TaskStatus, proven: list[str]) -> float:
         """Return the seconds until this validator should commit.
 
-        Any validator may commit at any time, but simultaneous commits would conflict. So they take turns, and a silent
-        validator delays the commit by only one turn.
+        Any validator may commit at any time, but simultaneous commits would conflict. So validators take turns, and a
+        silent validator delays the commit by only one turn.
         """
         round_ = status.round
         rank = self._rank(proven, round_.number)

@@ -25,7 +25,7 @@ def array_of(values: Any, what: str) -> Array:
         what: Name of the values in error messages, such as "features".
 
     Raises:
-        DataError: A column holds something that is not a number, or NaN or infinity. It names the columns.
+        DataError: A column holds something that is not a number, or NaN or infinity. The message names the columns.
     """
     if _is_data_frame(values):
         return _stack_columns(

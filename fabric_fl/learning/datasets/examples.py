@@ -32,7 +32,7 @@ class Examples:
 
     Attributes:
         x: Features `[n, …]`: an array, or `LazyRows`, which are read when they are asked for.
-        y: Labels `[n, …]`, likewise.
+        y: Labels `[n, …]`, also an array or `LazyRows`.
         weights: How much each example counts in training `[n]`; None where all count the same.
     """
 
@@ -70,7 +70,7 @@ class Examples:
         Arrays that are read on demand, such as HDF5 data sets, are not loaded into memory.
 
         Raises:
-            DataError: It is not such a pair, or not finite, or empty.
+            DataError: The data have neither of these forms, are empty, or hold NaN or infinity.
         """
         if isinstance(data, Examples):
             return data
@@ -99,7 +99,7 @@ class Examples:
         All held-out examples count equally, because organisations compare what they measure.
 
         Raises:
-            DataError: As `of`, or it has weights.
+            DataError: The data are rejected by `Examples.of`, or have sample weights.
         """
         examples = cls.of(data)
         if examples.weights is not None:
@@ -208,7 +208,7 @@ def checked_class_weight(given: Any) -> dict[int, float] | None:
     """Validate the option `class_weight`, and return it as weights by integer class number; None if it is empty.
 
     Raises:
-        DataError: It is not a mapping of such numbers to weights of 0 or more.
+        DataError: `class_weight` is not a mapping of class numbers to weights of 0 or more.
     """
     remedy = "Give each class's number a weight of 0 or more, as in class_weight={0: 1, 1: 5}."
     if given is not None and not isinstance(given, Mapping):
@@ -253,7 +253,7 @@ def require_max_examples(count: int, max_examples: int) -> None:
     """Raise DataError if there are more training examples than the task's `max_examples` allows.
 
     Raises:
-        DataError: There are more.
+        DataError: There are too many examples.
     """
     if count > max_examples:
         message = f"there are {count} examples, the task allows {max_examples}"

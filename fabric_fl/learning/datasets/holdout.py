@@ -48,7 +48,8 @@ class HoldoutMemory:
     def may_divide(self) -> bool:
         """Return whether duplicate records may be split between training and held-out data.
 
-        They may not if an earlier version of fabric-fl, which kept duplicates together, has used this private folder.
+        Splitting is not allowed if an earlier version of fabric-fl, which kept duplicates together, has used this
+        private folder.
         """
         try:
             return self._rule.read_bytes() == b"divided"
@@ -67,7 +68,8 @@ class HoldoutMemory:
     def with_earlier(self, share: float, repetitions: Hashes, held: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
         """Return which duplicate records are held out now or were earlier with this fraction, and store them.
 
-        Whether few records differ can change as data grow, and with it the side that a repetition would get.
+        Duplicates are split between training and held-out data only while the data have few distinct records. That can
+        change as the data grow, which would otherwise move held-out records into training.
 
         Raises:
             DataError: The private folder cannot be read or written.
@@ -95,15 +97,16 @@ class HoldoutMemory:
 class HoldoutFraction:
     """The fraction of examples to hold out, such as 0.2.
 
-    A hash of each example decides its side. So equal examples are on one side, and an example stays on its side when
-    others are added or the order changes. Only if few examples differ are equal ones divided, as `by_hashes` explains.
+    A hash of each example decides whether it is trained on or held out. So equal examples stay together, and adding or
+    reordering examples does not move any. Equal examples are split only if the data have few distinct ones, as
+    `by_hashes` explains.
 
     Attributes:
         memory: The organisation's record of held-out duplicates. Without it, equal examples always stay together.
-        has_repetitions: Whether it has met equal examples, for which `memory` matters.
+        has_repetitions: Whether the data split so far had equal examples, for which `memory` matters.
 
     Raises:
-        DataError: It is not between 0 and 1.
+        DataError: The fraction is not between 0 and 1.
     """
 
     value: float
@@ -132,8 +135,9 @@ class HoldoutFraction:
     def by_hashes(self, whole: Hashes, features: Hashes) -> npt.NDArray[np.bool_]:
         """Return whether each example is held out, from 64-bit hashes of the whole example and of its features.
 
-        Among data of categories or counts, different people have equal examples. Holding all of them out would remove
-        one outcome of one kind of person from training. So there, each repetition is hashed with its running number.
+        In data that consist of categories or counts, different people have equal examples. Holding all of these out
+        would remove a whole combination of features and label from training. So in such data, each duplicate is hashed
+        together with its running number.
         """
         limit = np.uint64(int(self.value * 2**64))
         held = np.asarray(whole < limit)

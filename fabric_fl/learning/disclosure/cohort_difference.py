@@ -120,9 +120,9 @@ class RecordChoice:
         taken: Mask of the records to use, `[n]`.
         least: Minimum number of patients in which two different analyses must differ.
         waiting: How many new patients wait until there are enough.
-        left_out: How many others are excluded.
-        gone: How many patients an earlier analysis had and this one lacks, if that is the reason.
-        corrected: How many values differ from those of an earlier analysis, if that is the reason.
+        left_out: How many other patients are excluded.
+        gone: How many patients an earlier analysis had and this one lacks, if that is why patients are excluded.
+        corrected: How many values differ from those of an earlier analysis, if that is why patients are excluded.
         study: The ID of that earlier analysis.
     """
 
@@ -177,7 +177,7 @@ def exclusion(difference: CohortDifference, task: str, least: int, draws: Hashes
     Args:
         difference: The difference between the two analyses.
         task: Task ID of the earlier analysis.
-        least: Minimum number of patients in which they must differ.
+        least: Minimum number of patients in which the two analyses must differ.
         draws: The records' random sort keys, from `random_sort_keys`.
     """
     new = difference.count(difference.new)

@@ -33,8 +33,8 @@ class PatientNumbers:
     """The patient numbers of a table.
 
     Attributes:
-        kind: Whether they number people, machines or cases; see `data.subject_ids.id_header_rank`.
-        hashes: One for each distinct number.
+        kind: Whether the numbers identify people, machines or cases; see `data.subject_ids.id_header_rank`.
+        hashes: One hash for each distinct number.
     """
 
     kind: int
@@ -55,8 +55,9 @@ def compare_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
 
     The columns are compared all together, and also without any one or two of them.
 
-    The people are the same if one of these comparisons finds them, clearly more often than it would find strangers.
-    They are others only if that does not rest on a single column, which may just be written differently.
+    The verdict is `SAME` if one of these comparisons matches clearly more records than chance would. It is `OTHERS`
+    only if the mismatch does not depend on a single column, which may just be written differently. Otherwise it is
+    `UNKNOWN`.
     """
     if not len(now) or not len(before):
         return Verdict.UNKNOWN

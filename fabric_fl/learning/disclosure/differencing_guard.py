@@ -44,12 +44,12 @@ class DifferencingGuard(AnalysisHistory):
     def choose(self, study: str, read: RecordHashes, least: int) -> RecordChoice:
         """Choose the records that a new analysis may use without exposing patients by comparison with earlier ones.
 
-        With these records, it differs from each earlier analysis in enough patients, or in none.
+        With the chosen records, the new analysis differs from each earlier one either in enough patients or in none.
 
         Args:
             study: A text that identifies the analysis.
             read: Hashes of all records, in the columns that the analysis reads.
-            least: The minimum count (`least`) of its schema.
+            least: The minimum count (`least`) of the analysis's schema.
 
         Raises:
             DataError: The organisation cannot take part with this table (FL-DATA-EARLIER).
@@ -94,10 +94,10 @@ class DifferencingGuard(AnalysisHistory):
         """Record an analysis before its first totals are sent. Call it within `locked`.
 
         Args:
-            study: As for `choose`.
+            study: A text that identifies the analysis.
             task: The task's ID.
             read: Hashes of the chosen records.
-            least: The minimum count (`least`) of its schema.
+            least: The minimum count (`least`) of the analysis's schema.
             table: A copy to keep, with which the analysis continues if the organisation's table changes.
             compare: False if the records were chosen within the same `locked`, or their totals were sent already.
             flow: The organisation's exact numbers, which have to stay the same in all rounds.
@@ -119,13 +119,14 @@ class DifferencingGuard(AnalysisHistory):
     def number(self, study: str, read: RecordHashes, least: int, tables: Mapping[str, int]) -> int:
         """Return the version number of the organisation's table, which rises when enough patients are new or changed.
 
-        A changed patient counts only with a new value in each column.
+        The number rises only if each column has enough patients whose value is new or changed.
 
         Args:
-            study: As for `choose`.
+            study: A text that identifies the analysis.
             read: Hashes of the chosen records.
-            least: The minimum count (`least`) of its schema.
-            tables: By task, the number with which this organisation has joined it; 1 for others.
+            least: The minimum count (`least`) of the analysis's schema.
+            tables: The version number with which this organisation joined each task, by task ID. A missing task counts
+                as 1.
         """
         patients, lowest = self._patients, 1
         new = {name: np.ones(len(read), np.bool_) for name in read.columns}

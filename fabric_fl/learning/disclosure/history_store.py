@@ -130,14 +130,15 @@ class AnalysisHistory:
     def forget_patient(self, patient: int, is_running: Callable[[str], bool]) -> tuple[str, ...]:
         """Erase a patient from the stored analyses by replacing their hashes with random numbers.
 
-        The totals with this patient were sent, so one person still counts when later analyses are compared with them.
+        Totals that include this patient were already sent, so an anonymous record must remain for comparing later
+        analyses with these.
 
         Args:
             patient: The fingerprint of the patient number, as in `Table.groups`.
             is_running: Returns whether the task with this ID has not ended.
 
         Returns:
-            The tasks in whose notes the patient's records were found, the newest first.
+            The IDs of the stored analyses that included the patient, the newest first.
 
         Raises:
             DataError: A running analysis has the patient, and keeps its people until it ends (FL-DATA-RUNNING).

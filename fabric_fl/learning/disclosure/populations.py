@@ -125,7 +125,7 @@ class Patients:
     def shares_properties(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
         """Return whether a new and an earlier analysis read enough of the same data for their records to be compared.
 
-        That is so if both have patient numbers, or they share more than one incidental column such as `sex`.
+        They do if both analyses have patient numbers, or share more than one incidental column such as `sex`.
         """
         if read.has_patient_numbers and earlier.read.has_patient_numbers:
             return True
@@ -166,7 +166,7 @@ def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> P
     Nothing is written. The answers are those of earlier tasks, and those in the table's reading options.
 
     Raises:
-        DataError: The table does not fit.
+        DataError: The table does not fit the schema.
     """
     patients = Patients.as_answered(terms.population, history.private, terms.schema.target)
     if terms.population is None:
@@ -203,8 +203,9 @@ class Proposal:
     """What an analyst is asked about the patients of a new question.
 
     Attributes:
-        question: Its choices are the IDs of the earlier populations, and `NEW`.
-        population: The proposed one; None if there is none. "No" is never proposed, because "Yes" protects more.
+        question: The question to ask. Its choices are the IDs of the earlier populations, and `NEW`.
+        population: The suggested population; None if there is no suggestion. "No" is never proposed, because "Yes"
+            protects more.
         reason: What the earlier tables show, in sentences; "" if nothing.
     """
 
@@ -220,12 +221,12 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
 
     Args:
         table: The analyst's table.
-        schema: Its columns.
+        schema: The schema of the table's columns.
         private: The organisation's private folder.
         known: The populations of earlier questions, as `ledger.populations.populations_on` returns them.
 
     Raises:
-        DataError: The table does not fit.
+        DataError: The table does not fit the schema.
     """
     choices = {each.id: f"Yes, all or some of them: {each.name}" for each in known}
     choices[NEW] = "No, these are other patients"

@@ -80,7 +80,7 @@ def as_keras_2(text: str) -> str:
     """Convert an architecture from Keras 3 to Keras 2.14; return any other text unchanged.
 
     Raises:
-        ModelError: It has something that Keras 2.14 lacks (FL-MODEL-OPTION).
+        ModelError: The architecture uses something that Keras 2.14 lacks (FL-MODEL-OPTION).
     """
     try:
         architecture = json.loads(text)
@@ -100,7 +100,7 @@ def task_architecture(text: str) -> str:
     """Convert the architecture in a creator's file to the task's format, and check it against the allowlist.
 
     Raises:
-        ModelError: It has something that a task's model may not have.
+        ModelError: The architecture uses something that is not on the allowlist.
     """
     older = as_keras_2(text)
     check_architecture(older, own=True)
@@ -111,7 +111,7 @@ def as_keras_3(text: str) -> str:
     """Return a task's architecture as Keras 3 reads it.
 
     Raises:
-        ModelError: It has something that Keras 3 lacks.
+        ModelError: The architecture uses something that Keras 3 lacks.
     """
     try:
         return json.dumps(_to_keras_3(json.loads(text)))
@@ -272,7 +272,7 @@ def _in_common_format(layer: dict[str, Any]) -> dict[str, Any]:
 def _calls_of_models(config: Mapping[str, Any]) -> list[list[Any]]:
     """Return the references `[model, call, …]` from a functional model to the outputs of nested models.
 
-    Keras 2.14 counts these calls from 1, and Keras 3 from 0.
+    Keras 2.14 numbers the calls of a nested model from 1, and Keras 3 from 0.
     """
     inner = {layer["name"] for layer in config["layers"] if layer["class_name"] in _MODELS and "name" in layer}
     places: dict[int, list[Any]] = {}

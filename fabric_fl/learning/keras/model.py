@@ -51,7 +51,7 @@ def keras_3() -> Any:
     """Import Keras 3 with its backend.
 
     Raises:
-        LearningUnavailableError: It is not installed, or its backend is not.
+        LearningUnavailableError: Keras 3 or its backend is not installed.
     """
     require_keras_3()
     try:
@@ -112,7 +112,7 @@ def _layers(model: Any) -> Iterator[Any]:
 def _only_weight_shapes(shapes: Iterable[tuple[int, ...]]) -> Iterator[None]:
     """Let this thread create only weights of these shapes, which bounds the memory to a few times their size.
 
-    Keras 3 makes some weights of wrapped layers again.
+    Each shape may be used three times, because Keras 3 creates some weights of wrapped layers more than once.
     """
     layer, left, mine = keras_3().layers.Layer, Counter([*shapes] * 3), threading.get_ident()
     make = layer.add_weight

@@ -111,7 +111,8 @@ def require_same_training(
 def _restoring_weights(model: Any) -> Iterator[None]:
     """Restore a Keras model's weights when the `with` block ends.
 
-    A copy cannot be used instead: it would be built from the configuration, and lose the same features as the task's.
+    A trial step cannot run on a copy instead. A copy is rebuilt from the model's configuration, as the task's model is,
+    and so would hide whatever that rebuilding loses.
     """
     weights = model.get_weights()
     try:

@@ -47,9 +47,10 @@ class KerasTrainer(BaseTrainer):
     """Train and evaluate a Keras model on one organisation's data, with Keras 3.
 
     Args:
-        data: As `TFFTrainer` takes them: a pair (features, labels) of arrays, or with weights of the examples a triple;
+        data: Training data: arrays as (features, labels) or (features, labels, weights);
             if the task has a schema, also a table.
-        holdout: Likewise without weights, or a share of the data such as 0.2. Scored on, never trained on.
+        holdout: Held-out data in the same forms as `data` but without weights, or a share of `data` such as 0.2. They
+            are used for scoring, never for training.
         reading: How to read a table: its headers, units and words.
         class_weight: How much the examples of a class count in training, by its number.
 

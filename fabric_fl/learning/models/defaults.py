@@ -43,7 +43,7 @@ def describe_table_model(
         seed: Seed of the initial weights.
 
     Raises:
-        ModelError: A number is too small or too large, or there is no such answer.
+        ModelError: A number is too small or too large, or `answer` is unknown.
     """
     _require_in_range(inputs=(inputs, 1), hidden=(hidden, 0))
     network = _Network((inputs,), seed)

@@ -90,7 +90,8 @@ def _compile(task: Task, model: Any, keras: Any) -> None:
 def save_keras(place: Path, task: Task, _number: int, model: ModelBlob, _state: StateBlob | None) -> Path:
     """Write a committed model as a plain Keras model; Keras goes by how the file's name ends.
 
-    Where Keras 3 is installed it writes the file itself: no file with attention opens in both libraries.
+    If Keras 3 is installed, it writes the file for a Keras task without a table schema, because no file with attention
+    layers opens in both Keras 2 and Keras 3.
     """
     if task.model.kind == KIND and task.data is None and has_keras_3():
         build_keras_3_model(task.model.architecture, model).save(place)
@@ -148,8 +149,8 @@ def learning_process_state(task: Task, process: Any, model: ModelBlob, state: St
     """Make the state from which a TFF process continues after a committed model.
 
     TFF keeps less than the server step's state: `m` and `v` are rounded to its float32, and the float64 weights `w`
-    have no counterpart beside the model's. It keeps one number more, the rounds taken, by which its Adam and Yogi
-    correct the bias of the first rounds; it is set so high that they correct nothing, as the validators do not.
+    have no counterpart beside the model's. TFF also keeps a round counter, with which its Adam and Yogi correct the
+    bias of the first rounds. The validators make no such correction, so the counter is set high enough to disable it.
     TFF puts FedAdagrad's epsilon under the square root, so it is set to 0.
 
     Args:
@@ -179,7 +180,7 @@ def require_keras(task: Task) -> None:
     """Raise ModelError unless the task's model is a Keras model.
 
     Raises:
-        ModelError: It is not a Keras model.
+        ModelError: The task's model is of another kind.
     """
     if task.model.kind != KIND:
         raise ModelError(

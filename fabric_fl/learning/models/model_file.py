@@ -46,8 +46,8 @@ class SavedModel:
         """Read a file that the web interface or `fabric-fl models export` wrote.
 
         Raises:
-            ModelError: It is not such a file, or damaged.
-            OSError: It cannot be read.
+            ModelError: The file is not an exported model, or is damaged.
+            OSError: The file cannot be read.
         """
         try:
             with zipfile.ZipFile(path) as archive:

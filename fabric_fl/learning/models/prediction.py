@@ -60,7 +60,7 @@ def predict_table(
 ) -> tuple[Table, dict[str, Array]]:
     """Predict the target of each record of a file, a DataFrame or a cursor.
 
-    Columns that the model does not read do no harm. Each column that it reads must be there or be named in
+    Columns that the model does not read do no harm. Each column that the model reads must be present or be named in
     `reading.absent`: a misspelt header never counts as missing values.
 
     Args:
@@ -175,7 +175,7 @@ def terms_of_records(task: TrainingTask) -> DataSpec:
     """Return the task's schema.
 
     Raises:
-        DataError: The task has none (FL-DATA-TYPE).
+        DataError: The task has no schema (FL-DATA-TYPE).
     """
     if task.data is None:
         raise DataError(

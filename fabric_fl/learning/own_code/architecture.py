@@ -33,7 +33,7 @@ class Unsent:
 
 @dataclass(frozen=True)
 class Architecture:
-    """The `architecture` of such a task. It holds no code, and names none.
+    """The `architecture` of a task that organisations train with their own code. It holds and names no code.
 
     Attributes:
         frozen: SHA-256 of the frozen weights; empty if there are none.
@@ -57,7 +57,7 @@ class Architecture:
         """Parse and validate the JSON in a task's `architecture` field, which another organisation may have written.
 
         Raises:
-            ModelError: It is not such a text (FL-MODEL-SHAPE).
+            ModelError: The text is not a valid architecture (FL-MODEL-SHAPE).
         """
         try:
             fields = json.loads(text)

@@ -32,7 +32,7 @@ class OwnCodeTrainer(ABC):
     Attributes:
         task: The task's record.
         site: The organisation.
-        own_code_of: Its name, with which the checks of all trainers name its functions.
+        own_code_of: The organisation's name, with which error messages refer to its functions.
     """
 
     corrects_drift = True  # `check` rejects the task if it cannot, and says why.

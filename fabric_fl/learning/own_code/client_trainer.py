@@ -29,7 +29,7 @@ _OWN_ARRAYS = "Create the task from the arrays that the client exchanges: fl.wei
 class ClientTrainer(OwnCodeTrainer):
     """Train with `client.fit(parameters, config)`, and measure with `client.evaluate(parameters, config)`.
 
-    It has no `num_examples`, so in a masked task the first `fit` runs before joining.
+    This trainer has no method `num_examples`, so in a masked task the first `fit` runs before joining.
 
     Raises:
         OptionError: The client has no method `fit`.

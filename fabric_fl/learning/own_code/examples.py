@@ -34,7 +34,8 @@ def count_examples(data: Any) -> int | None:
 def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:
     """Return the data to train on and the held-out data, both in the form of `data`. The second is None if it is empty.
 
-    In arrays and data frames, the content of an example decides its side. In a data set, its position does.
+    In arrays and data frames, the content of an example decides whether it is held out. In a data set, the example's
+    position decides.
 
     Raises:
         DataError: The data cannot be split, or nothing is left to train on.

@@ -18,15 +18,15 @@ class Job:
     """One round of an organisation's training.
 
     Attributes:
-        learning_rate: This round's, if the task lets it decay.
-        optimizer: By its name in the task, such as sgd.
-        seed: From which the same call draws the same numbers.
+        learning_rate: The learning rate for this round, after any decay.
+        optimizer: The optimizer's name in the task, such as sgd.
+        seed: A random seed that makes this round's training repeatable.
         device: The device of a PyTorch module; None for other models.
         settings: The optimizer's other settings by their names in the task, such as `momentum`.
         round: Number of the model that is being trained, from 1. A schedule that follows from it survives a restart.
         penalty: Returns the term that FedProx or SCAFFOLD adds to each step's loss; 0 if the task has neither.
         data: The organisation's training data, without a share that is held out.
-        organisation: Its registered name.
+        organisation: The organisation's registered name.
         log: Records training metrics, as in `job.log(train_loss=0.3)`. They stay in the organisation.
     """
 

@@ -25,7 +25,7 @@ class KerasWeights(Weights):
     """A Keras model. Its trainable weights are sent, and the other weights of trainable layers as statistics.
 
     Raises:
-        ModelError: It is not built.
+        ModelError: The model is not built.
     """
 
     def __init__(self, model: Any) -> None:

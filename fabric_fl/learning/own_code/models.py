@@ -28,8 +28,8 @@ def weights_of(model: Any) -> ModelDescription:
 
     Args:
         model: A model of Keras 2 or 3; a `torch.nn.Module`; lists and dicts of arrays, also nested; or a function that
-            builds one of these. Frozen weights and integer arrays are not averaged. Only of a plain list, as
-            clients exchange it, does the task hold the integer arrays' initial values, on the ledger.
+            builds one of these. Frozen weights and integer arrays are not averaged. The integer arrays' initial values
+            are stored on the ledger only if the model is a plain list of arrays, as a `client` exchanges them.
 
     Returns:
         What `create_task` takes as the model.
@@ -72,7 +72,7 @@ def weights_in(model: Any) -> Weights:
     """Wrap a Keras model, a PyTorch module or nested arrays in the `Weights` class for that library.
 
     Raises:
-        ModelError: They cannot be read.
+        ModelError: The model's weights cannot be read.
     """
     if is_from(model, *PACKAGES) and hasattr(model, "trainable_weights"):  # It may be a PyTorch module, too.
         return KerasWeights(model)
@@ -87,7 +87,7 @@ def copy_of(model: Any) -> Any:
     """Return an independent copy of a model; a function that builds one stays as it is.
 
     Raises:
-        ModelError: Its library cannot copy it.
+        ModelError: The model's library cannot copy the model.
     """
     if is_builder(model):
         return model
@@ -134,7 +134,8 @@ def _describe_unsent_arrays(weights: Weights) -> Iterator[Unsent]:
     """Yield a description of each of a model's arrays that is not sent in updates: tied weights and local arrays.
 
     The ledger keeps these values for ever, and a model's counters and tables may come from the creator's records. So
-    they are listed only for a client's own list. For any other model, a counter begins at 0.
+    the values are listed only if the model is a plain list of arrays, as a `client` exchanges them. For any other
+    model, a counter begins at 0.
     """
     is_list = isinstance(weights.model, list | tuple) and all(hasattr(item, "dtype") for item in weights.model)
     sent = {id(part.value): place for place, part in enumerate(weights.sent)}

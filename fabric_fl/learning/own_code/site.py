@@ -15,9 +15,9 @@ class Site:
     """An organisation in one task.
 
     Attributes:
-        name: Its registered name.
+        name: The organisation's registered name.
         metrics: Where it keeps the metrics that it does not send.
-        holdouts: Its memory of the equal records that it has held out.
+        holdouts: The record of which duplicates the organisation has held out.
     """
 
     name: str

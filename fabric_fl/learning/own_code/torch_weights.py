@@ -21,7 +21,7 @@ class TorchWeights(Weights):
     """A module's state dict. Parameters that require gradients are sent, and the buffers of layers that learn.
 
     Raises:
-        ModelError: It is no module, or has lazy layers.
+        ModelError: The model is not a `torch.nn.Module`, or has lazy layers.
     """
 
     has_penalty = True

@@ -51,7 +51,7 @@ class Weights(ABC):
     Attributes:
         model: The organisation's object.
         parts: All its arrays, in the library's order.
-        sent: Those that are averaged, in the task's order once `arrange` was called.
+        sent: The arrays that are averaged, in the task's order once `arrange` was called.
         device: The device of a PyTorch module.
         has_penalty: Whether `job.penalty()` can be offered.
     """
@@ -102,7 +102,7 @@ class Weights(ABC):
     def arrange(self, layout: Layout, frozen: str) -> None:
         """Order the weights that are sent as in the task's layout, and check them and the frozen weights against it.
 
-        They are reordered by name if their names are the task's.
+        The weights are reordered by name if they have the same names as the task's.
 
         Raises:
             ModelError: The number of weights, their shapes or the frozen weights differ from the task's.

@@ -81,7 +81,7 @@ def require_sgd(optimizer: str) -> None:
     """Raise ModelError unless the optimizer is plain `sgd`, the only one that DP-SGD supports here.
 
     Raises:
-        ModelError: It is another one (FL-MODEL-OPTION).
+        ModelError: The task names another optimizer (FL-MODEL-OPTION).
     """
     if optimizer not in OPTIMIZERS:
         known = ", ".join(OPTIMIZERS)

@@ -28,8 +28,8 @@ class Clients:
     """Local clients (wards, branches, machines) by their names, each with its examples.
 
     Args:
-        data: A pair (features, labels) of arrays, or with weights a triple; or a `tf.data.Dataset` of such, batched or
-            not; or a mapping of names to either, a list of datasets, or TFF's `ClientData`.
+        data: Arrays as (features, labels) or (features, labels, weights); or a `tf.data.Dataset` of such tuples,
+            batched or not; or a mapping of names to either, a list of datasets, or TFF's `ClientData`.
         class_weight: How much the examples of a class count, by its number.
 
     Raises:
@@ -90,7 +90,7 @@ class Clients:
             private: Folder in which a dataset is written; None for the temporary directory.
 
         Raises:
-            DataError: They have another shape, or there are none, or more than the task allows.
+            DataError: The features have another shape, or there are no examples, or more than the task allows.
         """
         self._reading = (len(input_shape), max_examples, private)
         for name in [name for name in self._names if name not in self._read]:

@@ -138,8 +138,8 @@ class Executor:
 def _import_traced(traced: Any, arguments: Sequence[Any]) -> Any:
     """Import a traced function's graph into the current graph, with new variables that start at zero.
 
-    TFF builds its computations in graphs where Keras exchanges classes for the whole process, so a model is traced
-    outside of them.
+    TFF builds its computations in graph mode, in which Keras swaps some of its classes for the whole process. So a
+    model is traced outside TFF's graphs and imported afterwards.
     """
     tf = tensorflow()
     by_handle = {id(variable.handle): variable for variable in traced.graph.variables}

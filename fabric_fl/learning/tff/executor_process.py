@@ -132,7 +132,7 @@ def _start_executor_process() -> grpc.Channel:
     """Start TFF's executor process on a free local port, and return a gRPC channel to it.
 
     Raises:
-        LearningError: It ended before it answered.
+        LearningError: The process ended before it accepted a connection.
     """
     global _worker  # noqa: PLW0603
     with socket.create_server(("127.0.0.1", 0)) as free:

@@ -64,7 +64,7 @@ class Interface:
         """Return features and labels in the model's types and shapes, followed by the sample weights if any.
 
         Raises:
-            DataError: They cannot be converted without changing their values.
+            DataError: The features or labels cannot be converted without changing their values.
         """
         examples.require_features(self.input_shape)
         x = _cast_or_raise(np.asarray(examples.x), self.input_dtype, "features")
@@ -102,7 +102,7 @@ class Streamed:
         interface: The model's input and label shapes.
 
     Raises:
-        DataError: Some do not fit the model.
+        DataError: Some examples do not have the shapes or values that the model takes.
     """
 
     def __init__(self, examples: Examples, interface: Interface) -> None:

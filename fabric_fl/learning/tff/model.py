@@ -53,7 +53,7 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         loss: One of `LOSSES`.
 
     Raises:
-        ModelError: It is made of more than known layers, is not built, or has weights that are not float32.
+        ModelError: The model has parts other than known layers, is not built, or has weights that are not float32.
     """
     require_loss(loss)
     model = unwrapped(model).model
@@ -106,7 +106,7 @@ def _with_constant_normalisations(architecture: str, model: Any) -> tuple[str, s
     """Turn the mean and variance that `Normalization` layers hold as weights into settings: they are not trained.
 
     Returns:
-        The architecture, and the `id` of each weight that it no longer has.
+        The architecture, and the `id` of each weight that became a setting.
     """
     held = {
         layer.name: layer
@@ -193,8 +193,8 @@ def build_keras_model(architecture: str, weights: ModelBlob | None = None) -> An
 class _ShapeGuard:
     """Let Keras create only variables of the given shapes, each once, which bounds the memory of a model.
 
-    To look at the shapes in a graph first would be simpler, but there Keras exchanges classes for the whole process,
-    and every model that another thread makes meanwhile breaks.
+    Building the model in a graph first to inspect its shapes would be simpler. But in graph mode Keras swaps some of
+    its classes for the whole process, which breaks models that other threads build meanwhile.
     """
 
     def __init__(self, shapes: Iterable[tuple[int, ...]]) -> None:
@@ -226,7 +226,7 @@ def make_loss(name: str) -> Any:
     """Return a `tf.keras.losses.Loss` by its name in a task.
 
     Raises:
-        ModelError: It is unknown here.
+        ModelError: The loss is unknown.
     """
     require_loss(name)
     kind, options = LOSS_CLASSES[name]

@@ -31,7 +31,7 @@ _POSTPONED = ("aggregators", "learning", "learning.metrics", "learning.models") 
 
 
 class Libraries(NamedTuple):
-    """The two modules. The second one loads most of itself, for two seconds, when it is first asked for anything."""
+    """The modules TensorFlow and TensorFlow Federated. The latter loads on first use, which takes two seconds."""
 
     tf: Any
     tff: Any
@@ -42,7 +42,7 @@ def libraries() -> Libraries:
     """Import TensorFlow, register TensorFlow Federated for lazy loading, and return both. The result is cached.
 
     Raises:
-        LearningUnavailableError: They do not run on this platform, or are not installed.
+        LearningUnavailableError: The two libraries do not run on this platform, or are not installed.
     """
     tf = tensorflow()
     try:
@@ -60,8 +60,9 @@ def libraries() -> Libraries:
 def _keep_logging_unconfigured() -> None:
     """Stop TFF's messages from configuring the program's logging, as absl does even for those that it then drops.
 
-    Every later warning would begin with `WARNING:` and a logger's name, and the program's own `basicConfig` would fail.
-    The program's own messages take absl's usual way, and so do TFF's if the program has asked for more of them.
+    If absl configured logging, every later warning would begin with `WARNING:` and a logger's name, and the program's
+    own `basicConfig` would fail. The program's own messages take absl's usual way, and so do TFF's if the program has
+    asked for more of them.
     """
     absl = importlib.import_module("absl.logging")
     log, logger = absl.log, absl.get_absl_logger()
@@ -82,10 +83,10 @@ def federated(part: str) -> Any:
     """Import a part of TensorFlow Federated without the rest.
 
     Args:
-        part: Such as `learning.optimizers`, which is where TFF's sources have it.
+        part: The part's module path in TFF's sources, such as `learning.optimizers`.
 
     Raises:
-        LearningUnavailableError: It does not run on this platform, or is not installed.
+        LearningUnavailableError: The library does not run on this platform, or is not installed.
     """
     libraries()
     try:
@@ -100,7 +101,7 @@ def tensorflow() -> Any:
     """Import only TensorFlow, which is enough without training. Importing TFF as well takes half as long again.
 
     Raises:
-        LearningUnavailableError: It does not run on this platform, or is not installed.
+        LearningUnavailableError: The library does not run on this platform, or is not installed.
     """
     require_platform()
     # Its C++ side writes pages about processors and GPUs to standard error, in the worker process too.
@@ -125,7 +126,8 @@ def without_autograph(function: Callable[..., Any]) -> Any:
     """Return the `tf.function` of a function, without AutoGraph.
 
     AutoGraph would first rewrite the sources of all functions that are called, Keras's and TFF's too, which takes
-    seconds. Without it, a loop over tensors is `loop`, and a condition on one is `tf.cond`.
+    seconds. Without AutoGraph, the function must use `loop` to iterate over tensors, and `tf.cond` to branch on a
+    tensor.
     """
     tf = tensorflow()
     unconverted = tf.autograph.experimental.do_not_convert(function)  # which also holds for what Keras's layers call
@@ -146,7 +148,7 @@ def loop(count: Any, turn: Callable[[Any, Any], Any], state: Any) -> Any:
 def importing() -> Iterator[None]:
     """Suppress deprecation warnings and pause garbage collection while the `with` block imports large libraries.
 
-    There is no garbage then, and looking for it takes a fifth of the time.
+    Importing produces no garbage, and the collector would take a fifth of the import time.
     """
     collects = gc.isenabled()
     gc.disable()
@@ -170,7 +172,7 @@ def require_installed() -> None:
     """Raise an error if TensorFlow Federated is missing or has no build for this platform, without importing it.
 
     Raises:
-        LearningUnavailableError: It is not installed, or has no build for this platform.
+        LearningUnavailableError: TensorFlow Federated is not installed, or has no build for this platform.
     """
     require_platform()
     if importlib.util.find_spec("tensorflow_federated") is None:
@@ -202,7 +204,7 @@ def require_platform() -> None:
 def end_workers() -> None:
     """Kill the `worker_binary` child processes that TFF's executor started. It starts another when it needs one.
 
-    It would outlive this process and hold standard output open.
+    Otherwise such a child would outlive this process and hold standard output open.
     """
     for pid in _children():
         with suppress(OSError):  # It may exit at the same moment.

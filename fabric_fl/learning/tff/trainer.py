@@ -104,15 +104,17 @@ class TFFTrainer(BaseTrainer):
 
     Args:
         data: A pair (features, labels) of arrays, a `tf.data.Dataset` of such pairs (batched or not), or local
-            clients: a mapping of names to either, a list of datasets, or a `ClientData`. Weights of the examples come
-            third, or as `sample_weight`. A dataset that shuffles, samples or augments is read anew in each round; the
-            task decides order and batch size. If the task has a schema, also a table: a file, a DataFrame,
-            or a database cursor after its query. Data in files may be larger than the memory.
-        holdout: Likewise without weights, or a share of the data such as 0.2. Scored on, never trained on.
+            clients: a mapping of names to either, a list of datasets, or a `ClientData`. Weights of the examples are a
+            third element of the tuple, or `sample_weight`. A dataset that shuffles, samples or augments is read anew in
+            each round; the task decides order and batch size. If the task has a schema, also a table: a file, a
+            DataFrame, or a database cursor after its query. Data in files may be larger than the memory.
+        holdout: Held-out data in the same forms as `data` but without weights, or a share of `data` such as 0.2. They
+            are used for scoring, never for training.
         path: `executor` trains in TFF's executor: the same bits as `build_model_delta_client_work`, whatever the
             optimizer. `in-process` compiles the same loop with the TensorFlow that is imported, which differs from the
             executor's build in the last bits of `tanh`, `exp` and their like: equal to the quantisation step with sgd,
-            while adaptive optimizers amplify the difference. It saves some 10 ms a round and a process.
+            while adaptive optimizers amplify the difference. `in-process` saves about 10 ms a round, and needs no
+            second process.
         reading: How to read a table: its headers, units and words.
         class_weight: How much the examples of a class count in training, by its number, as in Keras's `fit`.
 

@@ -30,7 +30,7 @@ def unwrapped(model: Any) -> Unwrapped:
     """Return the model behind a function that makes one, a `model_fn` or the result of `from_keras_model`.
 
     Raises:
-        ModelError: It is another object of TensorFlow Federated, from which no architecture can be read.
+        ModelError: The argument is another kind of TensorFlow Federated object, from which no architecture can be read.
     """
     if callable(model) and not is_from(model, "keras", "tf_keras", "torch", "tensorflow_federated"):
         model = model()
@@ -56,7 +56,7 @@ def require_no_process(thing: Any, what: str) -> None:
         what: How the message refers to it.
 
     Raises:
-        ModelError: It is one (FL-MODEL-UNSAFE).
+        ModelError: `thing` is such a process or aggregator (FL-MODEL-UNSAFE).
     """
     names = " ".join(kind.__name__ for kind in type(thing).__mro__)
     if is_from(thing, "tensorflow_federated") and ("Process" in names or "AggregationFactory" in names):

@@ -116,8 +116,9 @@ class Penalty:
 class OwnLoop:
     """Call a user's `fit(net, job)`, and manage the optimizer state that it keeps between rounds.
 
-    Many scripts create their optimizer and schedule outside of it, so these remember earlier rounds. When training
-    begins again, as it does for a comparison, they are put back to where they began.
+    Many scripts create their optimizer and learning rate schedule outside `fit`, so both keep state from earlier
+    rounds. When training starts over, for example to train a local model for comparison, both are reset to their
+    initial state.
     """
 
     def __init__(self, fit: Callable[[Any, Job], object]) -> None:

@@ -26,7 +26,7 @@ class TorchData:
     """Indexed access to an organisation's examples, in batches for PyTorch.
 
     Args:
-        data: A pair (features, labels) of arrays, or with weights a triple; a `Dataset` with a length; or a
+        data: Arrays as (features, labels) or (features, labels, weights); a `Dataset` with a length; or a
             `DataLoader` of one. The loader decides which examples are drawn and how they are joined into a batch; the
             task decides their order and the batch size.
         workers: Number of worker processes that read examples; a `DataLoader` keeps its own number if that is larger.
@@ -110,7 +110,8 @@ class TorchData:
     def parts(self) -> Iterator[tuple[Array, Array]]:
         """Yield features and labels of all examples in their order, some at a time.
 
-        What is no pair comes as one row of bytes for each example.
+        An example from a `Dataset` or `DataLoader` is yielded as one row with the bytes of all its tensors, and the
+        label 0.
         """
         if self._examples is not None:
             yield from self._examples.parts()
@@ -148,7 +149,8 @@ class TorchData:
     def split(self, share: HoldoutFraction) -> tuple[TorchData | None, TorchData | None]:
         """Return the examples to train on and those that are held out; None for an empty side.
 
-        In a data set the position of an example decides, because its content may be drawn anew at each reading.
+        In a data set, an example's position decides whether it is held out, because random augmentation may change its
+        content at each reading.
         """
         if self._examples is not None:
             sides = self._examples.split(share)
@@ -247,7 +249,8 @@ def _are_arrays(data: Any) -> bool:
 def _classes_of(dataset: Any) -> tuple[str, ...]:
     """Return the names of classes as torchvision's data sets have them, also inside of a subset.
 
-    Nothing is returned where the data set changes the numbers, because then they are not the place in this list.
+    The result is empty if the data set has a `target_transform`, because its labels may then not be indices into the
+    list of names.
     """
     while not hasattr(dataset, "classes") and hasattr(dataset, "dataset"):
         dataset = dataset.dataset
@@ -261,7 +264,7 @@ def features_and_labels(batch: Any) -> tuple[Any, Any]:
     """Split a batch into (features, labels). It is a pair, or a dict of named inputs with a `labels` key.
 
     Raises:
-        DataError: It is neither.
+        DataError: The batch has neither form.
     """
     if isinstance(batch, list | tuple) and len(batch) == 2:
         return batch[0], batch[1]

@@ -95,7 +95,7 @@ class RankGroup:
 def rank_group_for(name: str) -> RankGroup | None:
     """Return the group of all ranks if each of them asks for it under this name within a minute; otherwise None.
 
-    Ranks do not meet if each is another organisation, or if a program coordinates them itself.
+    The ranks form no group if each belongs to a different organisation, or if the program coordinates them itself.
     """
     return RankGroup() if world_size() > 1 and _have_all_ranks_arrived(name) else None
 

@@ -48,7 +48,7 @@ class TaskModule:
 
     Attributes:
         net: The module, without what `torch.compile` or `DataParallel` have wrapped around it.
-        called: The module as it was given. It computes; its parameters are those of `net`.
+        called: The module as it was given, which runs the forward pass. Its parameters are those of `net`.
 
     Raises:
         ModelError: A pattern in `recipe.trained` matches no parameter, or the adapters do not fit.
@@ -154,7 +154,7 @@ class TaskModule:
     def frozen(self) -> Iterator[tuple[str, Any]]:
         """Yield parameters that are not trained and the buffers of layers that do not learn, by name, sorted.
 
-        Left out are buffers that a checkpoint leaves out, and how many batches a normalisation has seen.
+        Buffers that are not in the `state_dict`, and the `num_batches_tracked` of normalisation layers, are omitted.
         """
         learning = {_join_dotted_name(prefix, "") for prefix in self._learning}
         for name, part in sorted(self.net.state_dict(keep_vars=True).items()):
@@ -169,8 +169,8 @@ class TaskModule:
         """Return the SHA-256 of the frozen tensors: for each, `name dtype [shape]`, a line feed and its bytes.
 
         Args:
-            with_replaced: Include layers that peft has replaced by a trained copy, as earlier versions did. They
-                compute nothing, and a new head's are random.
+            with_replaced: Include layers that peft has replaced by a trained copy, as earlier versions did. Such layers
+                are never used, and those of a new output head have random weights.
         """
         torch = pytorch()
         known = hashlib.sha256()
@@ -187,7 +187,7 @@ class TaskModule:
         The module is not changed: a copy runs on the CPU, in float32, or in float64 if the module has that type.
 
         Raises:
-            ModelError: It does not take such inputs.
+            ModelError: The module does not accept the test inputs.
         """
         torch = pytorch()
         net = copy.deepcopy(self.net).to("cpu", self._precision).eval()
@@ -244,7 +244,7 @@ def require_module(net: Any) -> None:
     """Raise ModelError unless `net` is a `torch.nn.Module` without uninitialised lazy layers.
 
     Raises:
-        ModelError: It is not a module, or has lazy layers.
+        ModelError: `net` is not a module, or has lazy layers.
     """
     if not isinstance(net, pytorch().nn.Module):
         raise ModelError(f"the model is a {type(net).__name__}, not a torch.nn.Module", code="FL-MODEL-SHAPE")
@@ -340,7 +340,7 @@ def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
     Adapters are merged into their layers.
 
     Raises:
-        ModelError: Its factory is not allowed, or builds a different module from the creator's.
+        ModelError: The task's factory is not allowed, or builds a different module from the creator's.
     """
     recipe = Recipe.from_text(architecture)
     module = TaskModule(build_module(recipe) if net is None else net, recipe)
@@ -374,7 +374,7 @@ def module_outputs(task: TrainingTask, model: ModelBlob, x: Array, net: Any = No
     """Return a committed model's outputs for features `[n, …]`, float64.
 
     Args:
-        task: Its factory makes the module, unless `net` is given.
+        task: The task, whose factory function builds the module unless `net` is given.
         model: The committed weights.
         x: The features.
         net: The module, with these weights.
@@ -410,7 +410,7 @@ def describe_torch_model(  # noqa: D417 - Recipe describes the other arguments
         classes: Class names, in the order of their numbers. A data set with other classes is rejected.
 
     Raises:
-        ModelError: It cannot be described.
+        ModelError: A task cannot express the module.
     """
     if loss not in (*LOSSES, OWN):
         raise ModelError(

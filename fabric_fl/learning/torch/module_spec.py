@@ -123,7 +123,7 @@ class Recipe:
             allow: Whole names of factories that may be imported, besides those that `allowing` names.
 
         Raises:
-            ModelError: It is not allowed (FL-MODEL-UNSAFE), or there is none.
+            ModelError: The function is not allowed (FL-MODEL-UNSAFE), or the task names none.
         """
         self.check()
         if not self.factory:
@@ -144,10 +144,10 @@ class Recipe:
         """Import the function that builds the PyTorch module, if the organisation has allowed it, and call it.
 
         Args:
-            allow: As `require_allowed` takes it.
+            allow: Full names of factory functions that may be imported; see `require_allowed`.
 
         Raises:
-            ModelError: It is not allowed (FL-MODEL-UNSAFE), or it makes no module.
+            ModelError: The function is not allowed (FL-MODEL-UNSAFE), or does not return a module.
         """
         self.require_allowed(allow)
         module, _, name = self.factory.partition(":")
@@ -183,7 +183,7 @@ def require_same_module(recipe: Recipe, frozen: str, outputs: Array) -> None:
     """Raise ModelError if a PyTorch module's frozen weights or test outputs differ from the task creator's.
 
     Raises:
-        ModelError: Its frozen weights or its outputs differ (FL-MODEL-SHAPE).
+        ModelError: The module's frozen weights or outputs differ (FL-MODEL-SHAPE).
     """
     remedy = f"Use the creator's module and pretrained weights. They were made with {_as_text(recipe.versions)}."
     if frozen != recipe.frozen:

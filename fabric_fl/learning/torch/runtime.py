@@ -15,7 +15,7 @@ def require_torch() -> None:
     """Raise an error with the installation command if PyTorch is not installed. PyTorch is not imported.
 
     Raises:
-        LearningUnavailableError: It is not installed.
+        LearningUnavailableError: The library is not installed.
     """
     require_package("torch", "PyTorch")
 
@@ -25,7 +25,7 @@ def pytorch() -> Any:
     """Import PyTorch, which takes seconds, once.
 
     Raises:
-        LearningUnavailableError: It is not installed.
+        LearningUnavailableError: The library is not installed.
     """
     require_torch()
     import torch
@@ -38,7 +38,7 @@ def adapters() -> Any:
     """Import and return PEFT, the library that adds LoRA adapters to PyTorch modules.
 
     Raises:
-        LearningUnavailableError: It is not installed.
+        LearningUnavailableError: The library is not installed.
     """
     require_package("peft", "PEFT, which this task's adapters need,")
     import peft
@@ -55,7 +55,7 @@ def require_package(module: str, name: str, *packages: str) -> None:
         packages: What to install; the package that is named like the module unless given.
 
     Raises:
-        LearningUnavailableError: It is not installed.
+        LearningUnavailableError: The library is not installed.
     """
     if module not in sys.modules and importlib.util.find_spec(module) is None:
         raise LearningUnavailableError(

@@ -83,7 +83,8 @@ def require_same_training(
 def _restoring_module_state(net: Any, trained: Sequence[Any]) -> Iterator[None]:
     """Make only `trained` require gradients in the block, then restore the module's values, flags and modes.
 
-    A copy of the module cannot be used instead: it would lose the same features as the task's copy.
+    A trial step cannot run on a copy of the module instead, because the task's module is a copy too, and the step has
+    to show whatever copying loses.
     """
     values = [(part, part.detach().clone()) for part in (*trained, *net.buffers())]
     flags = [(part, part.requires_grad, part.grad) for part in net.parameters()]

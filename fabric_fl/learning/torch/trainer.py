@@ -52,10 +52,11 @@ class TorchTrainer(BaseTrainer):
     """Train and evaluate a PyTorch module on one organisation's data.
 
     Args:
-        data: A pair (features, labels) of arrays, or with weights a triple; a `Dataset` with a length, which may read
+        data: Arrays as (features, labels) or (features, labels, weights); a `Dataset` with a length, which may read
             from disk; a `DataLoader` of one. If the task has a schema, also a table: a file, a DataFrame, or
             a database cursor.
-        holdout: Likewise, or a share of the data such as 0.2. Scored on, never trained on.
+        holdout: Held-out data in the same forms as `data`, or a share of `data` such as 0.2. They are used for scoring,
+            never for training.
         model: The organisation's own module, which must be the task's; it is trained in place. Or a function that
             builds it. Without it, the task's factory makes one.
         allow: Whole names of factories that may be imported, such as `torchvision.models:resnet18`. Nothing else is.
@@ -122,8 +123,8 @@ class TorchTrainer(BaseTrainer):
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Check before the first round that module and data fit the task.
 
-        Two examples are tried in the module. All are read once, so that an invalid one does not stop a round while the
-        others wait.
+        Two examples are passed through the module. All examples are read once, so that an invalid one does not stop a
+        round while the others wait.
         """
         self._read(task)
         require_max_examples(len(self._data), task.max_examples)
@@ -497,7 +498,7 @@ def _compare_classes(named: tuple[str, ...], own: tuple[str, ...], outputs: int)
 
     Args:
         named: The task's classes; empty where it does not name them.
-        own: The data set's; empty where it does not say.
+        own: The data set's class names; empty if it has none.
         outputs: Number of the model's classes.
 
     Raises:
@@ -535,7 +536,7 @@ def require_optimizer(name: str) -> None:
     """Refuse an optimizer that PyTorch does not have.
 
     Raises:
-        ModelError: It has none of that name.
+        ModelError: PyTorch has no optimizer of that name.
     """
     if name not in OPTIMIZERS:
         raise ModelError(

@@ -42,7 +42,7 @@ def followed_ledger(
         chaincode: The contract's name.
         caller: The organisation, whose actions a status lists.
         mirror: The copy, which continues from its last block.
-        signed: As for `FLLedger`.
+        signed: Function from a transaction ID to its signer and arguments; see `FLLedger`.
     """
     contract = _FollowedContract(network, chaincode, caller, mirror)
     follower = Follower(network, chaincode, mirror, contract.note, is_quiet=True)

@@ -148,7 +148,7 @@ class Mirror:
         """Apply a block's writes to the local ledger copy. Return False and change nothing unless it is the next block.
 
         Raises:
-            ForeignBlock: It follows another block than the one that was copied last.
+            ForeignBlock: The block's predecessor is not the block that was copied last.
         """
         with self._write_transaction() as connection:
             meta = dict(connection.execute("SELECT name, value FROM meta WHERE name IN ('height', 'tip')").fetchall())

@@ -64,8 +64,9 @@ class Model:
         kind: The kind of model.
         target: The outcome.
         options: The model's options.
-        mean: The expected outcome at a linear predictor, up to a time.
-        about: The column that the question is about, which has the true effect. With "" for all, the therapy has it.
+        mean: Returns the true mean outcome, given the linear predictor and the follow-up time in days.
+        about: The column that the question is about, which has the true effect. If it is "", the question is about all
+            columns, and `therapy` has the effect.
     """
 
     kind: str

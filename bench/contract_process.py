@@ -11,6 +11,8 @@ from hlf.chaincode import Response, ServerConfig, Stub, serve
 
 
 class BenchChaincode(FLChaincode):
+    """The real contract with two more functions for benchmarks: `Noop`, and `Fill`, which writes token entries."""
+
     def invoke(self, stub: Stub) -> Response:
         """Handle the benchmark functions `Noop` and `Fill`, and pass any other call on to the real contract."""
         function, *arguments = stub.parameters

@@ -6,6 +6,8 @@ from hlf.chaincode import Response, ServerConfig, Stub, serve
 
 
 class KeyValue:
+    """A minimal chaincode for benchmarks, which stores and reads values by key."""
+
     def invoke(self, stub: Stub) -> Response:
         """Handle a chaincode call: `Put` stores a value under a key, and any other function reads the key."""
         function, key, *value = stub.parameters

@@ -78,7 +78,7 @@ class RoundUsage:
     """The resources that one round used, over all organisations.
 
     Attributes:
-        fetched: Bytes that they fetched from each other.
+        fetched: Bytes that the organisations fetched from each other.
         processor: Seconds of processor time, devnet's included.
         peak: Peak memory of their shared process, in bytes.
         note: A description of the trainers, the validators and the model's size.

@@ -104,7 +104,7 @@ def organisations(
         home: The network's folder.
         count: How many organisations.
         engine: devnet or fabric.
-        block_ms: How long a block waits for more transactions; 0: only until the one before is committed.
+        block_ms: How long a block waits for more transactions; with 0, only until the previous block is committed.
     """
     consortium = replace(Consortium.default(count).on_free_ports(), batch=Batch(timeout_ms=block_ms))
     try:

@@ -12,7 +12,7 @@ _TICKS = os.sysconf("SC_CLK_TCK")
 def peak_memory(pid: int | str = "self") -> int:
     """Return a process's peak resident memory in bytes.
 
-    `getrusage` would also count what its parent had when it was started.
+    `getrusage` would also count the memory that the parent process had when it started this one.
     """
     status = Path(f"/proc/{pid}/status").read_text()
     return 1024 * int(status.partition("VmHWM:")[2].split()[0])

@@ -23,7 +23,7 @@ class DemoRun:
     Attributes:
         outcomes: Each clinic's error with the common model and with its own.
         answer: What the common model predicts, for a picture.
-        facts: What `ledger_facts` has read.
+        facts: The facts about the task that `ledger_facts` has read from the ledger.
         replay: How many `rounds` the audit recomputed, and whether all were `identical`.
     """
 

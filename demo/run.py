@@ -26,7 +26,7 @@ def main() -> int:
     """Run the demo and return the process's exit code.
 
     Raises:
-        KeyboardInterrupt: It was interrupted, and everything that it started has been ended.
+        KeyboardInterrupt: The demo was interrupted, and every process that it started has been ended.
     """
     parser = argparse.ArgumentParser(prog="python -m demo", description="Clinics train one model on their own network.")
     masks = parser.add_mutually_exclusive_group()

@@ -19,7 +19,7 @@ from bench.fashion.runs import Run
 
 
 def seconds(run: Run) -> float:
-    """Return how long the steps of all organisations and rounds take if the cores share them equally."""
+    """Return the seconds that a benchmark run's SGD steps take without any framework, divided among all cores."""
     cores, context = len(os.sched_getaffinity(0)), multiprocessing.get_context("spawn")
     with context.Manager() as manager, ProcessPoolExecutor(cores, context) as pool:
         start = manager.Barrier(cores)
@@ -27,6 +27,7 @@ def seconds(run: Run) -> float:
 
 
 def _share(run: Run, cores: int, start: Any) -> float:
+    """Run one core's share of a benchmark run's SGD steps on one thread, and return the seconds that they took."""
     import tensorflow as tf
 
     tf.config.threading.set_intra_op_parallelism_threads(1)
@@ -37,6 +38,7 @@ def _share(run: Run, cores: int, start: Any) -> float:
 
     @tf.function(input_signature=[tf.TensorSpec((None, data.BATCH_SIZE), tf.int64)])
     def train(batches: Any) -> None:
+        """Take one optimiser step for each batch of image indices."""
         for rows in batches:
             with tf.GradientTape() as tape:
                 value = loss(tf.gather(y, rows), model(tf.gather(x, rows), training=True))

@@ -33,34 +33,37 @@ class Examples(NamedTuple):
 
 
 def load(part: str = "train", folder: Path = FOLDER) -> Examples:
-    """Return the 60,000 training images ("train") or the 10,000 test images ("t10k")."""
+    """Load Fashion-MNIST's 60,000 training images ("train") or 10,000 test images ("t10k"), with their labels."""
     images = _read(folder / f"{part}-images-idx3-ubyte.gz", 16).reshape(-1, SIDE, SIDE, 1)
     labels = _read(folder / f"{part}-labels-idx1-ubyte.gz", 8)
     return Examples(np.divide(images, 255, dtype=np.float32), labels.astype(np.int32))
 
 
 def _read(file: Path, header_bytes: int) -> np.ndarray:
+    """Return the bytes after the header of a gzipped IDX file as an array; exit if the file is missing."""
     if not file.exists():
         raise SystemExit(f"There is no file {file}. Install Debian's package dataset-fashion-mnist.")
     return np.frombuffer(gzip.decompress(file.read_bytes()), np.uint8, offset=header_bytes)
 
 
 def dirichlet(labels: np.ndarray, organisations: int = 10, seed: int = 0) -> list[np.ndarray]:
-    """Return each organisation's rows, shuffled. Each class is divided in shares drawn from Dirichlet(0.5)."""
+    """Return each organisation's shuffled image indices, dividing each class in shares drawn from Dirichlet(0.5)."""
     generator = np.random.default_rng(seed)
     return _divide(labels, generator, lambda _: generator.dirichlet([CONCENTRATION] * organisations))
 
 
 def two_classes(labels: np.ndarray, organisations: int = 10, seed: int = 0) -> list[np.ndarray]:
-    """Return each organisation's rows, shuffled. Each has two classes, and shares them equally with their other owners.
+    """Return each organisation's shuffled image indices, so that each organisation has only two classes.
 
-    Five organisations in a row have all ten classes; fewer than five leave some classes unused.
+    A class is divided equally among the organisations that have it. The first five organisations have all ten classes
+    between them, as do the next five. Fewer than five leave some classes unused.
     """
     generator = np.random.default_rng(seed)
     order = np.concatenate([generator.permutation(CLASSES) for _ in range(0, 2 * organisations, CLASSES)])
     pairs = order[: 2 * organisations].reshape(organisations, 2)
 
     def shares(label: int) -> np.ndarray:
+        """Return each organisation's share of one class: equal among those that have the class, otherwise 0."""
         owns = (pairs == label).any(axis=1)
         return owns / max(owns.sum(), 1)
 
@@ -76,6 +79,7 @@ SPLITS: Mapping[str, Callable[[np.ndarray, int, int], list[np.ndarray]]] = {
 def _divide(
     labels: np.ndarray, generator: np.random.Generator, shares: Callable[[int], np.ndarray]
 ) -> list[np.ndarray]:
+    """Return each organisation's shuffled image indices, dividing each class in the shares that `shares` returns."""
     by_class = []
     for label in range(CLASSES):
         rows = generator.permutation(np.flatnonzero(labels == label))
@@ -89,7 +93,7 @@ def organisations(examples: Examples, parts: Sequence[np.ndarray]) -> tuple[dict
 
     Args:
         examples: All images.
-        parts: Each organisation's rows, from `dirichlet` or `two_classes`. The first 5% are held out.
+        parts: Each organisation's image indices, from `dirichlet` or `two_classes`. The first 5% are held out.
     """
     training, held_out = {}, {}
     for number, rows in enumerate(parts):
@@ -100,7 +104,7 @@ def organisations(examples: Examples, parts: Sequence[np.ndarray]) -> tuple[dict
 
 
 def network(seed: int | None = None) -> Any:
-    """Return the paper's convolutional network in Keras, with 44,426 weights. A seed determines the first weights."""
+    """Return the convolutional Keras network of Li et al. (2022), with 44,426 weights, initialised from `seed`."""
     import tensorflow as tf
 
     if seed is not None:

@@ -30,7 +30,7 @@ clients = ClientApp()
 
 @cache
 def _actor() -> tuple[Any, list[Examples], list[Examples]]:
-    """Return this actor's model, and each organisation's training images and held-out images."""
+    """Return this Ray worker's cached Keras model, and each organisation's training images and held-out images."""
     run = Run.from_environment()
     training, held_out = run.examples()
     return keras_training.compiled(run.seed), list(training.values()), list(held_out.values())
@@ -38,11 +38,13 @@ def _actor() -> tuple[Any, list[Examples], list[Examples]]:
 
 @clients.query()
 def first_weights(message: Message, _: Context) -> Message:
+    """Answer the Flower server's query with the model's initial weights."""
     return Message(RecordDict({"arrays": ArrayRecord(_actor()[0].get_weights())}), reply_to=message)
 
 
 @clients.train()
 def train(message: Message, context: Context) -> Message:
+    """Train the model in a Flower message for one epoch on this client's images, and reply with the new weights."""
     model, training, _ = _actor()
     examples = training[int(context.node_config["partition-id"])]
     model.set_weights(message.content["arrays"].to_numpy_ndarrays())
@@ -53,6 +55,7 @@ def train(message: Message, context: Context) -> Message:
 
 @clients.evaluate()
 def evaluate(message: Message, context: Context) -> Message:
+    """Evaluate the model in a Flower message on this client's held-out images, and reply with loss and accuracy."""
     model, _, held_out = _actor()
     examples = held_out[int(context.node_config["partition-id"])]
     model.set_weights(message.content["arrays"].to_numpy_ndarrays())
@@ -64,13 +67,16 @@ class _StrictFedAvg(FedAvg):
     """FedAvg that fails if a client does. Flower would continue with the others, and so do less work."""
 
     def aggregate_train(self, server_round: int, replies: Any) -> Any:
+        """Average the clients' weights as FedAvg does, but raise if a client has failed."""
         return super().aggregate_train(server_round, _without_errors(replies))
 
     def aggregate_evaluate(self, server_round: int, replies: Any) -> Any:
+        """Average the clients' metrics as FedAvg does, but raise if a client has failed."""
         return super().aggregate_evaluate(server_round, _without_errors(replies))
 
 
 def _without_errors(replies: Any) -> list[Message]:
+    """Return the Flower clients' replies as a list; raise RuntimeError if one of them reports an error."""
     replies = list(replies)
     if failed := [reply.error.reason for reply in replies if reply.has_error()]:
         raise RuntimeError(f"a client failed: {failed[0]}")
@@ -78,10 +84,12 @@ def _without_errors(replies: Any) -> list[Message]:
 
 
 def simulate(run: Run, finish: Callable[[], None]) -> list[list[np.ndarray]]:
+    """Train a benchmark run with FedAvg in Flower's simulation, and return the weights after each round."""
     server, models, count = ServerApp(), [], run.organisations
 
     @server.main()
     def main(grid: Grid, _: Context) -> None:
+        """Run the Flower server: wait for all clients, train with FedAvg, and end the measurement."""
         while len(nodes := list(grid.get_node_ids())) < count:
             time.sleep(0.05)
         (first,) = _without_errors(grid.send_and_receive([Message(RecordDict(), nodes[0], "query")]))

@@ -16,6 +16,7 @@ _STEPS_PER_CALL = 1000  # An organisation's epoch runs without returning to Pyth
 
 
 def compiled(seed: int) -> Any:
+    """Return the benchmark's Keras network, initialised from a seed and compiled for SGD with momentum."""
     import tensorflow as tf
 
     model = data.network(seed)
@@ -25,7 +26,7 @@ def compiled(seed: int) -> Any:
 
 
 def fit(model: Any, examples: Examples) -> None:
-    """Train for one epoch. As in TFF, the momentum starts at zero."""
+    """Train a Keras model for one epoch. The momentum starts at zero, as it does in TensorFlow Federated."""
     for variable in model.optimizer.variables:
         variable.assign(0 * variable)
     model.fit(*examples, batch_size=data.BATCH_SIZE, verbose=0)

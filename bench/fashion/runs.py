@@ -17,16 +17,16 @@ _VARIABLE = "FASHION_RUN"
 
 @dataclass(frozen=True)
 class Run:
-    """One training job.
+    """The settings of one training job of the Fashion-MNIST benchmark.
 
     Attributes:
-        name: Its name in commands and results.
-        label: Its name in tables and pictures.
-        program: What trains; a key of `job.PROGRAMS`.
+        name: The run's name in commands and results.
+        label: The run's name in tables and pictures.
+        program: The program that trains; a key of `job.PROGRAMS`.
         fields: For fabric-fl, the task's fields that differ from the usual ones.
         options: For fabric-fl, options of `train`.
-        engine: For fabric-fl, the ledger.
-        is_earlier: Whether fabric-fl comes from another checkout.
+        engine: For fabric-fl, the ledger engine: devnet or fabric.
+        is_earlier: Whether fabric-fl is imported from a checkout of an earlier version.
         seed: Determines the split, the first weights and the order of the images.
         images: How many of the training images are used.
     """
@@ -47,18 +47,21 @@ class Run:
 
     @property
     def key(self) -> str:
+        """The key under which this benchmark run's results are saved: `name/split/seed`."""
         return f"{self.name}/{self.split}/{self.seed}"
 
     @property
     def settings(self) -> dict[str, Any]:
-        """All that decides the result. A saved run with other settings is done again."""
+        """The fields that determine this benchmark run's result. A run saved with other values is repeated."""
         return {name: value for name, value in asdict(self).items() if name not in ("name", "label", "folder")}
 
     def to_environment(self) -> dict[str, str]:
+        """Return the environment variable FASHION_RUN, with this benchmark run's settings as JSON."""
         return {_VARIABLE: json.dumps(asdict(self))}
 
     @classmethod
     def from_environment(cls) -> Run:
+        """Return the benchmark run whose settings `to_environment` stored as JSON in the variable FASHION_RUN."""
         return cls(**json.loads(os.environ[_VARIABLE]))
 
     def examples(self) -> tuple[dict[str, Examples], dict[str, Examples]]:
@@ -89,7 +92,7 @@ CONVERGENCE_ROUNDS = {"dirichlet": 100, "two-classes": 70}
 
 
 def _algorithm(name: str, label: str, split: str, rate: float, server: Any = None, **training: Any) -> Run:
-    """Return a task with plain SGD that spends its time on training: it has one validator and no scores."""
+    """Return the settings of a benchmark run of one federated algorithm: plain SGD, one validator and no scores."""
     fields = {
         "training": {"optimizer": "sgd", "learning_rate": rate, **training},
         "scoring": {"rule": "none"},
@@ -103,6 +106,7 @@ def _algorithm(name: str, label: str, split: str, rate: float, server: Any = Non
 
 
 def _algorithms(split: str, rate: float, scaffold_rate: float) -> list[Run]:
+    """Return the benchmark runs of FedAvg, FedProx, SCAFFOLD and FedAdam on one split of the images."""
     return [
         _algorithm("fedavg", "FedAvg", split, rate),
         _algorithm("fedprox", "FedProx", split, rate, algorithm="fedprox", mu=0.01),

@@ -101,7 +101,8 @@ def divide(table: Table, how: str, count: int, random: np.random.Generator) -> D
     """Divide a public table's records among `count` members, each with training data and a held-out fifth.
 
     Args:
-        how: `same`, `skewed`, `sizes`, `sites`, `noisy labels`, `noisy features`, or `shuffled` for the first member.
+        how: How the members' records differ: `same`, `skewed`, `sizes`, `sites`, `noisy labels` or `noisy features`.
+            With `shuffled`, the first member's targets are shuffled.
     """
     data = load(table)[0]
     training, holdouts, true = [], [], []

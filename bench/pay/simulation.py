@@ -115,6 +115,8 @@ def simulate(
 
 
 class _Consortium:
+    """The simulated organisations of one task on an in-memory ledger."""
+
     def __init__(
         self,
         problem: Problem,

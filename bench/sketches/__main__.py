@@ -31,7 +31,10 @@ Figures = dict[str, str]
 
 
 def cosine_figures(run: Run, partner: Partner, examples: np.ndarray) -> Figures:
-    """Return how well the partner rebuilds the others' differences with each method."""
+    """Return, for each method, the mean cosine similarity of a curious member's reconstructions to the truth.
+
+    The member reconstructs how each other member's updates differ from the mean update.
+    """
     at_hand, best = partner.examples_at_hand(), partner.rebuild(examples)
     lasting = run.updates.sum(axis=0)[partner.others] - run.means.sum(axis=0)
     last = run.updates[-1, partner.others] - run.means[-1]
@@ -48,7 +51,7 @@ def cosine_figures(run: Run, partner: Partner, examples: np.ndarray) -> Figures:
 
 
 def honest_figures(scenario: Scenario, seed: int, only_cosines: bool = False) -> Figures:
-    """Return what a partner learns in a task without cheats, and the least payment."""
+    """Simulate a task without cheating; return how much a curious member learns, and the smallest payments."""
     network = Network(scenario.network, seed)
     run = train(scenario, network, seed)
     rounds = sketch(run, seed)
@@ -81,7 +84,7 @@ def honest_figures(scenario: Scenario, seed: int, only_cosines: bool = False) ->
 
 
 def cheating_figures(scenario: Scenario, seed: int) -> Figures:
-    """Return the payments of a task in which the first members cheat."""
+    """Simulate a task in which four members cheat; return their payments and the lowest honest one, by method."""
     network = Network(scenario.network, seed)
     run = train(scenario._replace(cheats=len(CHEATS)), network, seed)
     rounds = sketch(run, seed)
@@ -104,7 +107,7 @@ PARTS: Mapping[str, Callable[[Scenario, int], Figures]] = {"honest": honest_figu
 
 
 def table(measure: Callable[[Scenario, int], Figures], columns: Columns = COLUMNS) -> Iterator[str]:
-    """Yield a table in Markdown. A cell has one figure for each seed."""
+    """Run `measure` on each column's scenario, and yield the lines of a Markdown table with a figure for each seed."""
     measured = [[measure(scenario, seed) for seed in range(seeds)] for scenario, seeds in columns.values()]
     yield f"| | {' | '.join(columns)} |"
     yield f"|---|{'--:|' * len(columns)}"
@@ -113,6 +116,7 @@ def table(measure: Callable[[Scenario, int], Figures], columns: Columns = COLUMN
 
 
 def main() -> None:
+    """Measure what sketches of updates reveal and how they affect payments, and print the tables."""
     parser = argparse.ArgumentParser(prog="python -m bench.sketches", description=__doc__)
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument("part", nargs="?", choices=PARTS, help="the only table to measure")

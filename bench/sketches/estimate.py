@@ -35,12 +35,14 @@ _RANK_TOLERANCE = 1e-4
 
 
 class SketchedMovements:
-    """Estimates of the clipped updates d_i and their new parts, as coefficients of a few directions.
+    """Estimates the scores of one round's updates from their sketches (random projections).
 
-    The directions are the rows of B, and then each member's rest, k / (k - b) * R^T r.
+    Each clipped update, and the part of it that is new, is expressed by coefficients of a few directions. These are the
+    b vectors that a scorer knows in full (the mean updates and the model), and each member's rest, k / (k - b) * R^T r.
+    Here r is the part of the member's sketch, of k numbers, that those vectors do not explain.
 
     Args:
-        matrix: The round's matrix R.
+        matrix: The round's projection matrix R.
         sketches: R u for each member's update u, the initial minus the final weights, `[members, k]`.
         means: This round's mean update, and then the last one if there is one, each `[weights]`.
         base: The model that this round's updates were made from.
@@ -65,28 +67,31 @@ class SketchedMovements:
         self._step = _STEP * float(np.median(np.sqrt(products.diagonal()[:count])))
 
     def halfway(self) -> ModelBlob:
-        """Return the model at which the gradient is measured."""
+        """Return the model halfway along the round's mean update, at which scorers measure the gradient."""
         return self._model(self._middle)
 
     def scores_by_slope(self, gradient: Array) -> Measured | None:
-        """Return the scores from the gradient at `halfway`, `[weights]`."""
+        """Return each update's estimated scores, given the loss's flat gradient at the model from `halfway`."""
         along_rests = self._rests @ (self._matrix @ gradient.astype(np.float64))
         return self._scores(np.append(Updates.of(self._rows).along(gradient), along_rests))
 
     def scores_by_losses(self, loss: Loss) -> Measured | None:
-        """Return the scores without a gradient: the loss is measured twice along every direction."""
+        """Return each update's estimated scores from finite differences of the loss, without a gradient."""
         return self._scores(np.array([self._difference(loss, direction) for direction in self._directions()]))
 
     def _scores(self, slopes: Float64) -> Measured | None:
+        """Return how much each update and its new part lower the loss, given the slopes along `_directions`."""
         return finite_scores(-(self._whole @ slopes), -(self._new @ slopes))
 
     def _directions(self) -> Iterator[Float32]:
+        """Return the vectors in which updates are expressed: mean updates, model, and each member's residual."""
         return chain(self._rows, (self._matrix.T @ rest.astype(np.float32) for rest in self._rests))
 
     def _difference(self, loss: Loss, direction: Float32) -> float:
         """Return the loss's slope along a direction, from a central difference.
 
-        The step is small because a rest is about sqrt(weights / k) times as long as the update that it stands for.
+        The step is small because a residual that is projected back from a sketch of k numbers is about sqrt(weights /
+        k) times as long as the update that it stands for.
         """
         length = float(np.sqrt(np.einsum("i,i", direction, direction, dtype=np.float64)))
         if not length:
@@ -95,6 +100,7 @@ class SketchedMovements:
         return (loss(self._model(self._middle + half)) - loss(self._model(self._middle - half))) * length / self._step
 
     def _model(self, weights: Float32) -> ModelBlob:
+        """Return a flat vector of weights as a `ModelBlob` with the base model's tensor shapes."""
         return ModelBlob(self._layout.split(weights))
 
 

@@ -13,7 +13,7 @@ from bench.fashion.data import Examples
 
 
 def dense_network(seed: int) -> Any:
-    """Return a network with two hidden layers and 1,010,850 weights."""
+    """Return a fully connected Keras network for Fashion-MNIST, with two hidden layers and 1,010,850 weights."""
     tf.keras.utils.set_random_seed(seed)
     layers = tf.keras.layers
     hidden = [layers.Dense(1024, "relu"), layers.Dense(200, "relu")]
@@ -25,7 +25,7 @@ NETWORKS: Mapping[str, Callable[[int], Any]] = {"convolutional": data.network, "
 
 
 class Network:
-    """One of `NETWORKS`.
+    """A Keras network for Fashion-MNIST that is trained and evaluated from a flat vector of weights.
 
     Attributes:
         initial: The first weights, which follow from the seed, `float32[weights]`.
@@ -56,6 +56,7 @@ class Network:
         return np.asarray(self._gradient(weights, *examples))
 
     def _epoch_of(self, weights: Any, x: Any, y: Any) -> Any:
+        """Train from the given flat weights for one epoch of SGD with momentum, and return the final weights."""
         self._assign(weights)
         for velocity in self._velocities:
             velocity.assign(tf.zeros_like(velocity))
@@ -72,23 +73,28 @@ class Network:
         return _flat(self._variables)
 
     def _losses_of(self, weights: Any, x: Any, y: Any) -> Any:
+        """Return each example's cross-entropy under the given flat weights, as a tensor."""
         self._assign(weights)
         return tf.keras.losses.sparse_categorical_crossentropy(y, self._model(x))
 
     def _gradient_of(self, weights: Any, x: Any, y: Any) -> Any:
+        """Return the gradient of the mean cross-entropy at the given flat weights, as a flat tensor."""
         self._assign(weights)
         return _flat(self._slopes(x, y))
 
     def _slopes(self, x: Any, y: Any) -> Any:
+        """Return the gradient of a batch's mean cross-entropy for each of the model's variables."""
         with tf.GradientTape() as tape:
             loss = tf.reduce_mean(tf.keras.losses.sparse_categorical_crossentropy(y, self._model(x)))
         return tape.gradient(loss, self._variables)
 
     def _assign(self, weights: Any) -> None:
+        """Set the model's variables from a flat vector of weights."""
         parts = tf.split(weights, [variable.shape.num_elements() for variable in self._variables])
         for variable, part in zip(self._variables, parts, strict=True):
             variable.assign(tf.reshape(part, variable.shape))
 
 
 def _flat(tensors: Any) -> Any:
+    """Concatenate tensors into one flat vector."""
     return tf.concat([tf.reshape(tensor, [-1]) for tensor in tensors], 0)

@@ -30,11 +30,14 @@ _PASSING = 0.5  # the share of a difference's variance that the partner expects 
 
 
 class Partner:
-    """The member of median size. It uses its own images and updates, and the sizes, models, means and sketches.
+    """A simulated curious member that reconstructs how the other members' updates differ from the mean update.
+
+    It is the member of median size. It uses its own images and updates, all members' numbers of images, the models, the
+    mean updates, and the sketches (random projections) of the others' updates.
 
     Attributes:
         others: The indices of the other members.
-        own: Its own differences, `[rounds, weights]`.
+        own: Its own updates minus the mean updates, `[rounds, weights]`.
     """
 
     def __init__(self, run: Run, rounds: Sequence[Sketched]) -> None:
@@ -47,9 +50,10 @@ class Partner:
         self._sums = np.array([each.sketches[self.others] - each.matrix @ mean for each, mean in seen])
 
     def guess_from_sizes(self) -> np.ndarray:
-        """Return the others' summed differences, `[others, weights]`, as far as a masked task shows them.
+        """Guess each other member's update minus the mean, summed over rounds, from what a masked task reveals.
 
-        It knows the others' mean update, and supposes that each update is in proportion to its member's size.
+        The curious member knows the others' mean update, and supposes that each update is in proportion to its member's
+        number of images. The result is `[others, weights]`.
         """
         sizes = np.array(self._sizes)[self.others]
         mean = self._means.sum(axis=0)
@@ -57,11 +61,14 @@ class Partner:
         return np.asarray(np.outer(sizes / np.average(sizes, weights=sizes), of_others) - mean)
 
     def examples_at_hand(self) -> np.ndarray:
-        """Return the examples that cost no work: its own differences and the mean updates."""
+        """Return example vectors for `rebuild` that need no training: own updates minus the mean, and the means."""
         return np.vstack([self.own, self._means])
 
     def trial_examples(self, network: Network, random: np.random.Generator) -> np.ndarray:
-        """Return the differences of imagined members, whose images it draws from its own with random class shares."""
+        """Train imagined members, and return their updates minus the mean as example vectors for `rebuild`.
+
+        Their images are drawn from this member's own, with random class shares.
+        """
         x, y = self._images
         counts, size = np.bincount(y, minlength=CLASSES), int(np.mean(self._sizes))
         examples = []
@@ -73,9 +80,10 @@ class Partner:
         return np.array(examples)
 
     def rebuild(self, examples: np.ndarray | None = None, rounds: slice = slice(None)) -> np.ndarray:
-        """Return the direction of each other member's difference over these rounds, `[others, weights]`.
+        """Estimate, from sketches, the direction in which each other member's updates differ from the mean update.
 
-        Without examples, all directions are equally likely.
+        The result has unit vectors, `[others, weights]`. `examples` are typical such differences, and define a Gaussian
+        prior; without them, all directions are equally likely.
         """
         matrix = sparse.vstack(self._matrices[rounds], format="csr")
         sums = np.hstack(list(unit(self._sums[rounds]))).T
@@ -89,15 +97,17 @@ class Partner:
         return unit(solved.T @ along @ directions + (matrix.T @ solved).T * variances)
 
     def differences(self, directions: np.ndarray, number: int) -> np.ndarray:
-        """Return an estimate of a round's differences: these directions, as long as the round's sketches."""
+        """Estimate each other member's update minus the mean in one round: `directions`, scaled to the sketches."""
         return np.asarray(directions * np.linalg.norm(self._sums[number], axis=1, keepdims=True), np.float32)
 
 
 def cosines(rebuilt: np.ndarray, true: np.ndarray) -> np.ndarray:
+    """Return the cosine similarities of two arrays of vectors, along the last axis."""
     return np.asarray((unit(rebuilt) * unit(true)).sum(axis=-1))
 
 
 def unit(vectors: np.ndarray) -> np.ndarray:
+    """Scale vectors to an L2 norm of 1 along the last axis."""
     return np.asarray(vectors / np.linalg.norm(vectors, axis=-1, keepdims=True))
 
 
@@ -108,10 +118,11 @@ def known_records(parts: Sequence[Examples]) -> Examples:
 
 
 def owners_found(losses: np.ndarray) -> float:
-    """Return how often a record's owner has a lower loss than one other member. A tie counts half.
+    """Return how often a record's loss is lower under its owner's models than another member's; a tie counts half.
 
     Args:
-        losses: The total loss of `known_records` under each member's supposed models, `[members, records]`.
+        losses: The total loss of `known_records` under the local models estimated for each member, `[members,
+            records]`.
     """
     members = len(losses)
     by_owner = losses.reshape(members, members, -1)  # [supposed member, owner, record]

@@ -25,56 +25,66 @@ if TYPE_CHECKING:
 
 
 def plain(run: Run, network: Network) -> np.ndarray:
-    """Return each member's payment in a plain task; 1 is an equal share."""
+    """Return each member's payment in a simulated task whose scorers read every update; 1 is an equal share."""
     return _settle(run, [_by_gradient(movements, run, network) for movements in _plain_movements(run)])
 
 
 def masked(run: Run) -> np.ndarray:
-    """Return each member's payment in one masked group, which the contract does not score."""
+    """Return each member's payment if all members mask their updates in one group, so that none is scored."""
     members = len(run.sizes)
     return _settle(run, [[([0.0], [0.0])] * members] * len(run.means), group_size=members)
 
 
 def sketched(run: Run, network: Network, rounds: Sequence[Sketched]) -> np.ndarray:
-    """Return each member's payment if scorers estimate from sketches, with their gradients."""
+    """Return each member's payment if scorers see only sketches (random projections) of updates, and use gradients."""
     return _settle(run, [_by_gradient(movements, run, network) for movements in _sketched_movements(run, rounds)])
 
 
 def sketched_without_gradient(run: Run, network: Network, rounds: Sequence[Sketched]) -> np.ndarray:
-    """Return each member's payment if scorers estimate from sketches, with finite differences of their losses."""
+    """Return each member's payment if scorers see only sketches of updates, and use finite differences of the loss."""
 
     def scores(movements: SketchedMovements, held_out: Examples) -> Measured | None:
+        """Return one scorer's scores of a round's updates, from finite differences of its held-out loss."""
         return movements.scores_by_losses(lambda model: float(network.losses(model.tensors.flat(), held_out).mean()))
 
     return _settle(run, [[scores(each, part) for part in run.held_out] for each in _sketched_movements(run, rounds)])
 
 
 def _plain_movements(run: Run) -> Iterator[Movements]:
+    """Yield, for each round, the `Movements` object that scores the unmasked updates."""
     for number, weights in enumerate(run.models):
         rows = np.rint(np.concatenate(_this_and_last(run.updates, number)) * 2.0**F)
         yield Movements(Updates.of(rows), len(run.sizes), F, _model(weights), model_is_known=True)
 
 
 def _sketched_movements(run: Run, rounds: Sequence[Sketched]) -> Iterator[SketchedMovements]:
+    """Yield, for each round, the object that estimates the updates' scores from their sketches."""
     for number, (weights, (matrix, sketches)) in enumerate(zip(run.models, rounds, strict=True)):
         yield SketchedMovements(matrix, sketches, _this_and_last(run.means, number), _model(weights))
 
 
 def _this_and_last(by_round: np.ndarray, number: int) -> list[np.ndarray]:
+    """Return the array's entry for round `number`, followed by that of the round before if there is one."""
     return [by_round[number], by_round[number - 1]] if number else [by_round[0]]
 
 
 def _model(weights: np.ndarray) -> ModelBlob:
+    """Return a flat vector of weights as a `ModelBlob` with a single tensor."""
     return ModelBlob(Tensors.in_order([("weights", weights)]))
 
 
 def _by_gradient(movements: Movements | SketchedMovements, run: Run, network: Network) -> list[Measured | None]:
+    """Return each member's scores of a round's updates, from the gradient of the loss on its held-out images."""
     halfway = movements.halfway().tensors.flat()
     return [movements.scores_by_slope(network.gradient(halfway, part)) for part in run.held_out]
 
 
 def _settle(run: Run, scores: Sequence[Sequence[Measured | None]], group_size: int = 1) -> np.ndarray:
-    """Return the payments for scores in units of the loss, `[round, scorer, helped or new, update]`."""
+    """Settle all rounds with the contract's code, and return each member's total payment; 1 is an equal share.
+
+    `scores` are in units of the loss. Their axes are round, scorer, kind of score (how much an update helped, and how
+    much its new part did) and update.
+    """
     members, rounds = len(run.sizes), len(scores)
     task = task_of("merit", members, rounds)
     units = np.tile(np.arange(0, members, group_size), (rounds, 1))

@@ -27,21 +27,24 @@ K = 64
 
 
 class Sketched(NamedTuple):
-    """A round's matrix R, and R u for each member's update u, `[members, k]`."""
+    """A round's random projection matrix, and the projection (sketch) of each member's update, `[members, k]`."""
 
     matrix: sparse.csc_matrix
     sketches: np.ndarray
 
 
 def projection(seed: bytes, size: int) -> sparse.csc_matrix:
-    """Return R, `int8[k, size]`, for a seed of 32 bytes."""
+    """Return the sparse count-sketch matrix of +1 and -1, `int8[k, size]`, that a seed of 32 bytes determines."""
     stream = Cipher(AES(seed), CTR(bytes(16))).encryptor().update(bytes(2 * size))
     cells = np.frombuffer(stream, "<u2") % (2 * K)
     return sparse.csc_matrix((np.where(cells < K, 1, -1).astype(np.int8), cells % K, np.arange(size + 1)), (K, size))
 
 
 def sketch(run: Run, seed: int) -> list[Sketched]:
-    """Return every round's sketches, from the integers that members would mask; the masks cancel exactly."""
+    """Return each round's random projection matrix and the projections (sketches) of the members' updates.
+
+    The updates are first quantised as for masking. No masks are added, because they would cancel exactly.
+    """
     random = np.random.default_rng([seed, K])
     weightings = [UpdateWeighting(size, sum(run.sizes), F, BOUND, {"rule": "none"}) for size in run.sizes]
     units = np.array([[2.0 ** (weighting.shift - F) / weighting.num_examples] for weighting in weightings])

@@ -19,12 +19,12 @@ CHEATS = ("shuffled labels", "noise", "copy", "noisy copy")
 
 
 class Scenario(NamedTuple):
-    """A consortium and its task.
+    """The settings of a simulated consortium that trains on Fashion-MNIST.
 
     Attributes:
         network: A name in `NETWORKS`.
         members: The number of organisations.
-        images: How many of the training images they have in all.
+        images: How many of the training images the organisations have in all.
         is_skewed: Whether classes are divided by Dirichlet(0.5), and not evenly.
         cheats: How many members cheat, in the order of `CHEATS`.
     """
@@ -38,7 +38,7 @@ class Scenario(NamedTuple):
 
 @dataclass(frozen=True)
 class Run:
-    """A finished task.
+    """The data, models and updates of a simulated training task.
 
     Attributes:
         training: Each member's training images.
@@ -56,10 +56,12 @@ class Run:
 
     @property
     def sizes(self) -> list[int]:
+        """Each member's number of training images."""
         return [len(part.y) for part in self.training]
 
 
 def train(scenario: Scenario, network: Network, seed: int, rounds: int = ROUNDS) -> Run:
+    """Simulate federated averaging, with any cheating members, and return every round's model and updates."""
     random = np.random.default_rng(seed)
     training, held_out = _divide(scenario, seed, random)
     shares = np.array([len(part.y) for part in training], np.float32) / sum(len(part.y) for part in training)
@@ -82,6 +84,7 @@ def train(scenario: Scenario, network: Network, seed: int, rounds: int = ROUNDS)
 
 
 def _divide(scenario: Scenario, seed: int, random: np.random.Generator) -> tuple[list[Examples], list[Examples]]:
+    """Return each member's training and held-out images. If any members cheat, the first gets shuffled labels."""
     examples = Examples(*(array[: scenario.images] for array in data.load()))
     if scenario.is_skewed:
         parts = data.dirichlet(examples.y, scenario.members, seed)

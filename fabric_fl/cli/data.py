@@ -384,7 +384,7 @@ def match(
 def _without_identity_mappings(seen: TablePreview, given: ReadingOptions) -> ReadingOptions:
     """Return a preview's reading options without automatic mappings of a header to the column of the same name.
 
-    They have no effect on reading, and leaving them out keeps earlier approvals valid.
+    Such mappings have no effect on reading, and leaving them out keeps earlier approvals valid.
     """
     from dataclasses import replace
 

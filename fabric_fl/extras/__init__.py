@@ -20,7 +20,7 @@ EXTRAS = (*_LISTS, "examples", "notebook", "polars", "s3", "torch")
 def pip_arguments(extra: str) -> tuple[str, ...]:
     """Return the arguments of `pip install` for the packages of one extra (a group of optional dependencies).
 
-    They never name fabric-fl itself, because no package index has it.
+    The arguments never name fabric-fl itself, because no package index has it.
     """
     if extra in _LISTS:
         return "--no-deps", "-r", str(_LISTS[extra])

@@ -20,7 +20,7 @@ class BestModel:
 
     Attributes:
         number: The model's number in its task.
-        loss: The median of what they measured, in millionths, and not capped.
+        loss: The median of the validators' losses, in millionths, and not capped.
         after: How many later models were measured; none of them is better.
         value: The same loss as an ordinary number.
     """

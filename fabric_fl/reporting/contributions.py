@@ -104,7 +104,7 @@ def creation_notices(task: Task, *, in_form: bool = False) -> Iterator[str]:
     """Yield what the creator of a task should know about its scores and payments.
 
     Args:
-        task: It need not be on the ledger yet.
+        task: The task, which need not be on the ledger yet.
         in_form: Whether remedies name the fields of the web interface's form instead of those of a task file.
     """
     yield from _rule_notices(task, in_form)

@@ -90,7 +90,8 @@ def round_metrics(settlements: Iterable[Settlement], openings: Iterable[Opening]
 
     Args:
         settlements: The rounds to look at.
-        openings: The openings of at least these rounds. One that came after its round's settlement does not count.
+        openings: The openings of at least these rounds. A validator's opening (its revealed metrics) does not count if
+            it came after the round's settlement.
     """
     opened: dict[int, dict[str, Figures]] = defaultdict(dict)
     for opening in openings:

@@ -98,7 +98,7 @@ def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
 def difference(before: Task, after: Task) -> str:
     """Return a notice about what the masked sums of two tasks on the same data reveal together.
 
-    For a repeated analysis, the notice says when it begins instead.
+    For a repeated analysis, the notice says instead when the repetition begins.
     """
     if after.series is not None:
         return (

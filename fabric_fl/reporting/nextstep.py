@@ -202,8 +202,8 @@ def _start_participant_steps(
 ) -> Iterator[Step]:
     """Yield a step for each participant to start: it has not joined, or is overdue by the task's `patience_s`.
 
-    After the initial counts, participants are running and join automatically, so they get that time to join as well.
-    Organisations that have left or declined are skipped.
+    Participants that sent a task's initial counts are still running and join automatically, so they also get
+    `patience_s` seconds to join. Organisations that have left or declined are skipped.
     """
     task = status.task
     name = name_of(task)

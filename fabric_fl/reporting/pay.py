@@ -15,14 +15,16 @@ from fl_chaincode.records import Merit, Model, Opening, Round, Settlement, Stand
 
 @dataclass(frozen=True)
 class MeritRound:
-    """What one round did to an organisation's accounts under the rule `merit`.
+    """An organisation's scores in one round under the scoring rule `merit`, and its running totals (accounts).
 
     Attributes:
-        new_marks: How much of its update was new, by scorer.
-        helped: What the scores for helping came to; None if fewer than two others scored it.
-        new: The same for what was new.
-        accounts: Its accounts after the round.
-        results: What the accounts of each organisation in the model come to, before they are scaled to average 1.
+        new_marks: Each scorer's score for the part of the organisation's update that was new.
+        helped: The summary of the scores for how much the update lowered the loss; None if fewer than two other
+            organisations scored the update.
+        new: The summary of the scores for the update's new part.
+        accounts: The organisation's running totals of both kinds of score, after the round.
+        results: The contribution of each organisation whose update is in the model, before the contributions are scaled
+            to average 1.
     """
 
     new_marks: Mapping[str, int]
@@ -39,17 +41,17 @@ class RoundPay:
     Attributes:
         validators: Number of validators that share the tokens for checking.
         checkers: The validators that had checked and scored when the model was committed.
-        marks: What each scorer gave the organisation's update; nobody marks itself. Empty if it is not in the model.
-        mark: The score that counted.
-        average: Under `standing`, the round's gain for each update in the model.
+        marks: Each other scorer's score for the organisation's update; empty if the update is not in the model.
+        mark: The single score that the scoring rule derived from `marks`.
+        average: Under the scoring rule `standing`, the round's gain divided by the number of updates or masked groups.
         apart: Under `standing`, how far the middle marks differ; without a gain, plus the mark itself.
-        before: Under `standing`, the organisation's standing when the round began; None if it was not scored.
-        standing: Under `standing`, the organisation's standing after the round.
+        before: Under `standing`, the organisation's cumulative scores when the round began; None if it was not scored.
+        standing: Under `standing`, the organisation's cumulative scores after the round.
         grades: The grade of each organisation in the model; members of a masked group have that of the group. Under
             `leave-one-out`, their scores, but at least 0.
         checking: The round's tokens for checking; `checked` is the organisation's part.
         training: The round's tokens for training; `trained` is the organisation's part.
-        merit: Under `merit`, the organisation's accounts; None if it was not scored.
+        merit: Under `merit`, the organisation's scores and running totals; None if it was not scored.
     """
 
     settlement: Settlement

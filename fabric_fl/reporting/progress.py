@@ -26,7 +26,7 @@ class RoundProgress:
     Attributes:
         model: Digest of the model that it committed; "" before that.
         attested: The validators that have attested in the round's present attempt.
-        agreeing: How many of the attestations name the same result, at most.
+        agreeing: The largest number of attestations that name the same result.
         metrics: Lower medians of the opened metrics, in millionths; empty until the round is settled. See `values`.
         awaits: For whom the round waits, as a sentence; "" where there is nobody, or an open one has no update yet.
         refused: Whose updates were refused, and why; "" where nobody's was.

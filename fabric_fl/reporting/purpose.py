@@ -25,7 +25,7 @@ class TaskView:
         sums: The groups whose sum of updates all members see; empty if updates are not masked.
         noise: Whether it trains with differential privacy.
         counts: Whether it only computes the initial counts: totals of each column.
-        threes: Whether these are rounded to multiples of three; otherwise they are exact.
+        threes: Whether those counts are rounded to multiples of three; otherwise they are exact.
         reading: Clauses that say who can read what.
     """
 
@@ -47,7 +47,7 @@ class BudgetView:
 
     Attributes:
         records: Number of records that it has declared for the purpose; None if it has no valid declaration.
-        spent: Such as ``1.00 of 3``; "" where it has no budget.
+        spent: The epsilon spent and allowed, such as ``1.00 of 3``; "" if the organisation has no budget.
         meaning: What the budget promises to a person, in a sentence.
     """
 
@@ -62,7 +62,7 @@ class PurposeReport:
     """All that was learnt from the data for a purpose.
 
     Attributes:
-        shown: Whose updates follow from the sums of several masked tasks, a sentence each.
+        shown: A sentence for each organisation's update that can be worked out by comparing several masked tasks.
         unbounded: Tasks without noise, which no budget bounds.
     """
 

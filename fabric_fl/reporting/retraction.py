@@ -18,7 +18,7 @@ class Validity:
     """What a question's creator has said about it since it was asked.
 
     Attributes:
-        creator: Its MSP ID.
+        creator: MSP ID of the question's creator.
         withdrawn: The reason for which it withdrew the question; "" if it has not.
         replaced_by: The name of the question that corrects this one; "" if there is none.
         corrects: The name of the earlier question that this one corrects; "" if there is none.
@@ -55,7 +55,7 @@ class Validities:
         """Return whether a question is still valid.
 
         Raises:
-            LedgerRefused: It has not been asked.
+            LedgerRefused: There is no such question.
         """
         corrections = self._corrections
         return Validity(

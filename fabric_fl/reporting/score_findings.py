@@ -50,7 +50,7 @@ class IdleRounds:
 
     Attributes:
         scored: Rounds in which at least two others scored the update.
-        zero: Rounds in which it changed nothing.
+        zero: Rounds in which the update changed nothing.
         copies: Rounds in which it only repeated what all members could read, while the typical update did not. A copy
             with added noise is not recognised, nor is one that helped fewer than two scorers.
         harmful: Rounds in which it raised the others' loss, clearly more than the typical update did. 0 if that was
@@ -71,12 +71,13 @@ class IdleRounds:
 
 @dataclass(frozen=True)
 class ScoreFindings:
-    """What a reader of a task's contributions must know too.
+    """Warnings that qualify a task's contributions: useless updates, or scores that cannot tell members apart.
 
     Attributes:
-        idle: By MSP ID, only for members with such rounds. The members of a masked group have those of the group.
+        idle: By MSP ID, the numbers of rounds with a zero, copied or harmful update, for members that had any. The
+            members of a masked group have the group's numbers.
         indistinct: A sentence that says why the scorers could not tell the members apart; None if they could.
-        notes: All of it in sentences, in which `display_names.named` can name the organisations.
+        notes: Both findings as sentences, in which `display_names.named` can name the organisations.
     """
 
     idle: Mapping[str, IdleRounds] = field(default_factory=dict)
@@ -166,8 +167,9 @@ def _kinds(
 def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
     """Return whether an update raised the loss, by more than the scorers' disagreement explains.
 
-    A member with wrong labels also scores with them, which inflates the disagreement about every update but its own.
-    So it is enough that all others found harm, and agree about it, in a round whose typical update helped.
+    A member with wrong labels also uses them to score, which inflates the disagreement about every update but its own.
+    So an update also counts as harmful if all its scorers found harm and agree closely, in a round whose median update
+    lowered the loss.
     """
     gap = tally.typical - tally.score
     is_unanimous = max(scores) < 0 < tally.typical and gap > merit_rule.CAUTION * tally.disagreement
@@ -206,7 +208,8 @@ def _idle_note(members: Sequence[str], rounds: IdleRounds) -> str:
 def _indistinct(accounts: Sequence[Merit]) -> str | None:
     """Return a notice if the scores are too uncertain to tell the members' contributions apart; otherwise None.
 
-    That is so if all results are near average, and would be even for a member that did not help.
+    That is so if all contributions are near average, and the scores are so uncertain that even a member that did not
+    help would be near average.
     """
     is_doubtful = all(merit_rule.neutral_points(each.helped) >= _DOUBTFUL * each.helped.typical for each in accounts)
     is_level = all(abs(merit_rule.unscaled_contribution(each) - AVERAGE) <= _NEAR_AVERAGE for each in accounts)

@@ -70,7 +70,8 @@ def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str])
 def without_command(task: Task, name: str, absent: Collection[str], *, accept: bool = False) -> str | None:
     """Return the command that continues a task without the absent trainers; None if it cannot be continued.
 
-    Pass `accept` if there is a `disclosure`, and show that sentence with the command.
+    If `disclosure` says that the new task would reveal an update, pass `accept`, which adds the option that waives this
+    check, and show that warning with the command.
     """
     if not _can_continue(task, absent):
         return None

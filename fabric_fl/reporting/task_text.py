@@ -17,7 +17,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     """Return a task's specification in words.
 
     Args:
-        task: Its record.
+        task: The ledger's record of the task.
         readers: Whether to say who reads updates.
     """
     k, trainers, validators = task["k"], len(task["trainers"]), len(task["validators"])

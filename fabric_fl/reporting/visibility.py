@@ -35,7 +35,8 @@ def who_reads(task: Task, member: str | None = None, known: MaskedTasks | None =
 def who_learns(task: Task, member: str | None, known: MaskedTasks | None = None) -> tuple[tuple[str, str], ...]:
     """Return clauses on who can read what in a task, each with a level for how many parties or tasks that takes.
 
-    The levels are `SINGLE`, `TWO` and `SEVERAL`. The clauses are those of `who_reads`.
+    The levels are `SINGLE` (one member), `TWO` (two colluding members) and `SEVERAL` (a member that compares tasks).
+    The clauses are those of `who_reads`.
     """
     return tuple(_visibility_clauses(task, member if member in task.trainers else None, known))
 

@@ -131,7 +131,8 @@ class Members(Protocol):
     def invite(self, guest: str, contact: str = "", *, model: bytes = b"", page: str = "") -> Invitation:
         """Create an invitation file for a new organisation.
 
-        It can include a `model` to try, and the URL `page` to which the new organisation sends its request to join.
+        The file can include a `model` for the new organisation to try, and the URL `page` to which the new organisation
+        sends its request to join.
         """
         ...
 

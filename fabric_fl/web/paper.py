@@ -44,7 +44,7 @@ class Paper:
         open: Items that the authors must fill in.
         trial: Whether groups were randomised.
         covariance: Covariance matrix of the coefficients.
-        warning: That the result was withdrawn or replaced; "" if it is valid.
+        warning: A sentence saying that the result was withdrawn or replaced; "" if it is valid.
     """
 
     title: str
@@ -209,8 +209,9 @@ class _AnalysisLookup:
     def companions(self, task: Task) -> Iterator[tuple[Task, int]]:
         """Return the other analyses whose tables belong in this one's paper, such as its baseline characteristics.
 
-        Each is the newest of its kind with the same columns and organisations. One from another question must still be
-        valid. Each comes with `Analysis.companion`, whose sign places its table before or after the main one.
+        Each analysis is the newest of its kind with the same columns and organisations. Those of other questions are
+        left out if they were withdrawn or replaced. Each is paired with the number `Analysis.companion`, whose sign
+        places its table before or after the main table.
         """
         newest: dict[str, tuple[Task, int]] = {}
         others = [other for other in self._ledger.tasks() if other.id != task.id and other.trainers == task.trainers]

@@ -129,10 +129,10 @@ class Usage:
     """How programs use a task's model.
 
     Attributes:
-        command: Uses the model, or exports it.
-        file: The name of its file; "" unless it predicts for single records.
-        example: A record for which it can predict; None without a file.
-        validated: A sentence about the other organisations that have checked it; "" if it cannot be checked.
+        command: A command line that uses the model, or exports it.
+        file: The name of the model's file; "" unless the model predicts for single records.
+        example: A record for which the model can predict; None if `file` is "".
+        validated: A sentence about the other organisations that have checked the model; "" if it cannot be checked.
     """
 
     command: str

@@ -157,7 +157,7 @@ class CallStream:
 def _read_call_events(service: Service, task: str | None, after: Position | None) -> tuple[Position, bool, str]:
     """Read the next batch of contract calls after a ledger position, formatted as server-sent events.
 
-    Return the position of the last one, whether more may follow, and the events' text.
+    Return the position of the last call, whether more may follow, and the events' text.
 
     If `after` is None, return the ledger's end as an event ID without data, from which a client can resume.
     """

@@ -122,7 +122,7 @@ class Service:
         """Return the MSPs of the channel's latest configuration, which validate certificates.
 
         Raises:
-            CopyMissing: It has not been copied yet, or is still from before this organisation joined.
+            CopyMissing: The channel's configuration has not been copied yet, or predates this organisation's joining.
         """
         with self.snapshot() as snapshot:
             number = snapshot.meta("configured")

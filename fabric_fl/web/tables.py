@@ -143,7 +143,7 @@ def _move_reasons_to_footnotes(rows: Sequence[tuple[Sequence[str], str]]) -> tup
     """Return table rows with a dash for each missing number, and footnotes that say why the numbers are missing.
 
     Args:
-        rows: Each row with its reason; "" if there is none, or a cell holds it.
+        rows: Each row with the reason why its numbers are missing; "" if there is no reason, or a cell states it.
     """
     reasons: dict[str, list[str]] = {}
     lines = []

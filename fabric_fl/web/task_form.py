@@ -71,14 +71,15 @@ def draft_from_form(
 ) -> TaskDraft:
     """Build a `TaskDraft` from the fields of the web form for a new task.
 
-    Other text than numbers stays text, and the contract judges it. A copy keeps every field of its original
-    that the form does not show.
+    Text that is not a valid number is passed on unchanged, for the contract to accept or reject. If the form copies an
+    existing task, the draft keeps every field of that task that the form does not show.
 
     Args:
-        values: The other fields, by name; see the page's form.
+        values: The form's fields by name, except the trainers and the validators.
         trainers: MSP IDs of the trainers.
         validators: MSP IDs of the validators.
-        blob: Returns the initial model of the task whose record is in the field `like`; None where its digest will do.
+        blob: Returns the initial model of the copied task, whose record is in the field `like`. Pass None if the draft
+            needs only that model's digest.
 
     Raises:
         ModelError: There is no such model.
@@ -165,7 +166,8 @@ def _training_settings(values: Mapping[str, str], original: Mapping[str, Any]) -
 def _weight_cap(rule: str, like: Mapping[str, Any]) -> dict[str, int]:
     """Return the aggregation setting `heaviest`, which caps an update's weight at a multiple of the median.
 
-    It is that of the copied task, or the default. The result is empty for a rule that does not weight updates.
+    The value is taken from the task that the form copies, or else is the default. The result is empty for a rule that
+    does not weight updates.
     """
     heaviest = like["aggregation"].get("heaviest") if like else MAX_WEIGHT_RATIO
     return {} if heaviest is None or rule not in ROBUST or not ROBUST[rule].weighted else {"heaviest": heaviest}

@@ -19,7 +19,7 @@ from fl_chaincode.caller import Caller
 
 @dataclass(frozen=True)
 class OwnWork:
-    """How far the organisation's people are with the questions that it has not joined yet, by name.
+    """The names of the questions that the organisation has not joined yet, by how far its people have got with them.
 
     Attributes:
         begun: A data manager has added a table and chosen to take part.

@@ -249,7 +249,7 @@ def continue_task(
     Args:
         connection: The creating organisation's connection and stores.
         task: The old task.
-        name: The new one's id.
+        name: The new task's ID.
         without: Trainers to remove, by registered name or MSP id.
         including: Trainers to add, by registered name or MSP id.
         plain: Whether to turn off the old task's masking, so that validators read single updates.
@@ -399,7 +399,7 @@ def declare_approved(
         connection: The connection of the organisation that owns the data.
         request: The request that is being approved.
         private: The organisation's private folder, which has the key of the digest.
-        in_subprocess: As for `declare`.
+        in_subprocess: Whether to read the table in a separate process, as a web server must.
 
     Raises:
         ApprovalError: The table is not there any more or has changed, or the ledger refuses its declaration.

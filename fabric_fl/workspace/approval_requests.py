@@ -103,7 +103,7 @@ def examine(task: Task, inputs: RunInputs) -> Examination:
     Nothing is sent.
 
     Raises:
-        FabricFLError: The table does not fit, or was replaced while it was read.
+        FabricFLError: The table does not match the task's schema, or was replaced while it was read.
     """
     stamps, preview = inputs.stamps(), None
     if inputs.data is not None and task.data is not None and not inputs.is_log and _is_table(inputs.data):
@@ -140,7 +140,7 @@ def request_approval(
         read: Runs `examine`; a web server does that in a separate process.
 
     Raises:
-        FabricFLError: There is no such task, or the table does not fit.
+        FabricFLError: There is no such task, or the table does not match its schema.
     """
     record = Question(ledger, task).current
     me, masked_tasks = inputs.settings.msp_id, MaskedTasks(ledger) if record.masking else None
@@ -165,7 +165,7 @@ def require_open(ledger: FLLedger, task: str) -> None:
     """Raise if the last day for joining a question has passed, or if its task differs from its published plan.
 
     Raises:
-        PlanError: `participant run` would stop with it.
+        PlanError: The last day has passed, or the task differs from its plan.
     """
     require_plan(ledger, Question(ledger, task).current)
 
@@ -183,7 +183,7 @@ def decline(ledger: FLLedger, task: str) -> str:
 
 
 class ApprovalCheck:
-    """Whether an organisation may take part in a question. Create it before anything reads the data.
+    """Checks that an approval covers an organisation's data for a question. Create it before the data is read.
 
     Args:
         workspace: The organisation's workspace.

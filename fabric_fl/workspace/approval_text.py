@@ -45,7 +45,8 @@ class ApprovalDigests:
     """The digests that an approval covers. If one changes, a new approval is needed.
 
     Attributes:
-        plan: The task's digest. For an analysis with a plan, the plan's, which its initial counts and curves share.
+        plan: The task's digest. For an analysis with a plan, the plan's digest, which also covers the tasks that
+            compute its initial counts and its curves.
         match: The digest of the reading options and the holdout.
         table: The digest of the table's bytes; "" if devices hold the data, or the organisation has none.
     """
@@ -73,8 +74,8 @@ def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
 
     Args:
         task: The task.
-        is_first_formula: Compute it as the first approvals did. For them, the plan also stood for a training task and
-            for any number of masked groups.
+        is_first_formula: Whether to use the formula of earlier versions, to recognise their approvals. That formula
+            hashes the plan of a training task too, and ignores the number of masked groups.
     """
     terms = json.loads(task.data) if task.data else {}
     if "plan" not in terms or not (is_first_formula or _is_analysis(task)):
@@ -99,7 +100,8 @@ class Statement:
         leaves: What is sent to the others.
         known: What all members will know.
         learn: Pairs of who could learn more than that, and what they could learn.
-        earlier: What earlier questions on the same records add, and warnings about the organisation's patients.
+        earlier: What can be learnt together with earlier questions on the same records, and warnings about the
+            organisation's patients.
         records: The number of records that take part; None if no table was read, as when devices hold them.
     """
 

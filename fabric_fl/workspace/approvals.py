@@ -77,13 +77,14 @@ class ApprovalRequest:
 
     Attributes:
         task: The question's name.
-        statement: The page, word for word.
+        statement: The text of the approval page that the approver reads.
         basis: The digests that the approval would cover.
         by: The name of the person who made the request.
         at: The time of the request, in UTC.
         secret: The HMAC key of the page's digest, in hex.
         declares: The declaration that the approval makes; None if the task accepts undeclared data.
-        hands: Everyone who added or matched the table, or made the request. None of them counts as a second person.
+        hands: Everyone who added or matched the table, or made the request. None of them counts as the independent
+            second person of the two-person rule.
         export: The sketch that recognises a newer export of the table; None for other data.
     """
 
@@ -237,8 +238,8 @@ class Approvals:
         Args:
             task: The question.
             is_needed: Whether an approval is required, so that no decision means "not yet".
-            is_covered: Returns whether an approval is about the present plan and table. It is called only if there is
-                one, because it may read a large file.
+            is_covered: Returns whether an approval is about the present plan and table. The function may read a large
+                file, so it is called only if an approval exists.
         """
         decisions = self.decisions(task)
         if decisions and decisions[0].what != APPROVED:
@@ -273,7 +274,7 @@ class Approvals:
         """Raise if an approver has declined a task or withdrawn its approval, so that no data is sent for it.
 
         Raises:
-            ApprovalMissing: It names the approver and the reason.
+            ApprovalMissing: An approver has declined or withdrawn. The message names the approver and the reason.
         """
         # `Workspace.approvals` would create the folder, which a job must not do.
         has_decisions = (self._workspace.profile / APPROVALS_FOLDER / task).exists()
@@ -309,10 +310,10 @@ class Approvals:
             how: How the approval is given: with a passkey or a certificate, or on paper.
             newer: Whether newer exports of the same table are approved, too.
             proof: What a passkey has signed.
-            declare: Declares the table on the ledger. If it cannot, nothing is approved.
+            declare: Declares the table on the ledger. If that fails, nothing is approved.
 
         Raises:
-            ApprovalError: The page has changed meanwhile, or this person had a hand in the request.
+            ApprovalError: The page has changed meanwhile, or this person helped to prepare the request.
         """
         request, approver = self.require_request(task, digest), Actor.of(who)
         if objection := self.objection(request, approver, how):
@@ -352,8 +353,8 @@ class Approvals:
     def objection(self, request: ApprovalRequest, who: Actor, how: str) -> ApprovalError | None:
         """Return why a person cannot approve a request; None if they can.
 
-        A person with a certificate, or on paper, may approve their own request only while no other approver exists.
-        Making a link for an approver does not change that.
+        A person who approves with a certificate or on paper may approve their own request only while no other approver
+        has a passkey. An approver counts as another even if this person made their invitation link.
         """
         hand, others = request.involves(who), self.approvers(request)
         hands = request.hands or (Actor(request.by),)
@@ -401,7 +402,7 @@ class Approvals:
         """Confirm or decline the proposal to make approvals optional.
 
         Raises:
-            ApprovalError: There is none, or this is not a second person.
+            ApprovalError: There is no proposal, or the person who decides is not independent of the proposer.
         """
         proposer = self.ending_proposed_by()
         if proposer is None:
@@ -432,7 +433,7 @@ class Approvals:
         """Return a task's latest approval request; raise if there is none, or if it does not have the given digest.
 
         Raises:
-            ApprovalError: Nobody has asked, or the page has changed.
+            ApprovalError: No approval was requested, or the approval page has changed.
         """
         request = self.latest_request(task)
         if request is None:

@@ -20,11 +20,11 @@ MAX_BYTES = 900_000
 def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
     """Return a table's headers and, if a target is named, the draft of its schema.
 
-    `ranges` lists the columns whose plausible range a person must give. Each has the beginning of its `line` in
-    the schema, into which the page's script writes what the person types.
+    The result's `ranges` lists the columns whose plausible range a person must give. Each entry's `line` is how that
+    column's line begins in the schema's YAML, so that the page's script can insert the range there.
 
     Raises:
-        TableError: It is not a table, or has no such column.
+        TableError: The content is not a table, or has no such column.
     """
     if len(content) >= MAX_BYTES and not is_workbook(content[:8]):
         content = content[: content.rfind(b"\n") + 1]  # without the row that was cut

@@ -72,7 +72,7 @@ def preview_disclosure(
         settings: The organisation's participant.json.
 
     Raises:
-        FabricFLError: The table does not fit, or the organisation could not join with it.
+        FabricFLError: The table does not match the task's schema, or the organisation could not join with it.
     """
     schema, private = terms.schema, settings.private
     is_counting, planned = task.model.kind == COUNTS, kind_of(planned_kind(task))

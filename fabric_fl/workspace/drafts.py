@@ -84,7 +84,7 @@ class Drafts:
         """Return the draft with the ID `draft_id`.
 
         Raises:
-            DraftMissing: There is none of this id.
+            DraftMissing: There is no draft with this ID.
         """
         if len(draft_id) == 16 and draft_id.isalnum() and draft_id.isascii():  # an id, never a path
             with suppress(OSError, ValueError, TypeError, KeyError):
@@ -95,7 +95,7 @@ class Drafts:
         """Return the draft with this ID, only if `person` is its author. Use this for IDs from HTTP requests.
 
         Raises:
-            DraftMissing: There is none with this ID, or another person writes it.
+            DraftMissing: There is no draft with this ID, or another person is its author.
         """
         draft = self.find(draft_id)
         if not draft.owner.is_same(person):

@@ -41,12 +41,13 @@ def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, priva
     Args:
         task: The analysis, also before it is on the ledger, or the task with its initial counts.
         terms: The task's data specification.
-        counts: The organisation's initial counts. They substitute for the others' until those are known.
+        counts: The organisation's initial counts. They stand in for the other organisations' counts until those are
+            known.
         table: The organisation's table.
-        private: Its private folder. No analysis is recorded there as begun.
+        private: The organisation's private folder. No analysis is recorded there as begun.
 
     Raises:
-        FabricFLError: `participant run` would stop later with this error.
+        FabricFLError: An analysis fails on this table, as it later would in `participant run`.
     """
     parts = []
     for analysis in _tasks_to_rehearse(task, terms, counts):

@@ -35,7 +35,7 @@ class TableSketch:
         """Read a table file, and return its number of rows and its smallest row hashes (a bottom-k sketch).
 
         Raises:
-            TableError: It is not a table.
+            TableError: The file is not a table.
         """
         columns = sample_columns(table, reading, _ROWS)
         rows = Counter(zip(*(map(word_of, column.cells) for column in columns), strict=True))

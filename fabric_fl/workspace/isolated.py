@@ -44,7 +44,7 @@ def run_in_subprocess(
         max_bytes: The subprocess's memory limit, in bytes.
 
     Raises:
-        TableError: As the function raises it; or it took too long or too much memory (FL-DATA-SIZE).
+        TableError: The function raised this error, or took too long or too much memory (FL-DATA-SIZE).
     """
     with _SLOTS, tempfile.TemporaryDirectory(prefix="fabric-fl-table-") as folder:
         result, refused = _run_and_wait_for_reply(seconds, (max_bytes, folder, function, arguments))

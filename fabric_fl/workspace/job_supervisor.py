@@ -127,7 +127,8 @@ class JobStore:
             words: Options of `participant run`, such as `--data`.
             person: The name of the person who starts the job.
             file: The ID of a stored table to delete when the task has ended.
-            reading: The reading options. They quote cells, so they are passed in a file: all users can read arguments.
+            reading: The reading options. They can contain cell values, so they are passed in a file: every user of the
+                computer can read a process's arguments.
 
         Raises:
             JobError: A job for this task is already running.

@@ -43,10 +43,10 @@ def preview_table(
         reading: The reading options that the data manager has given so far.
         known: Each column's mapping in an earlier table.
         settings: The organisation's participant.json.
-        task: The task, if its analysis is to ask its own questions.
+        task: The task, whose analysis may have further questions about the table; None to omit those.
 
     Raises:
-        TableError: It is not a table.
+        TableError: The file is not a table.
     """
     preview = build_preview(file, own_schema(terms, settings.msp_id), reading, known)
     if not preview.is_ready or terms.crossing is not None:

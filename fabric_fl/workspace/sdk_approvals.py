@@ -40,8 +40,8 @@ def approval_of(
         profile: The organisation's folder.
         task: The task that the program is about to join.
         table: The trainer's table; None if it has other data.
-        given: The digest that the caller has passed. Then the caller has compared its data with that approval.
-        warn: Gets the warning if the program takes part without an approval.
+        given: The digest of an approval that the caller has already checked its data against; None if there is none.
+        warn: Is called with a warning if the program takes part without an approval.
 
     Raises:
         ApprovalMissing: An approver has declined, or there is no approval and programs need one.

@@ -164,7 +164,7 @@ class TableStore:
         """Return the table with the ID `table_id`.
 
         Raises:
-            FileRefused: There is none of this id.
+            FileRefused: There is no table with this ID.
         """
         folder = self._workspace.tables / table_id
         if len(table_id) == 16 and table_id.isalnum() and table_id.isascii():  # an id, never a path
@@ -178,7 +178,7 @@ class TableStore:
         """Return the stored table with this ID, only if `person` added it. Use this for IDs from HTTP requests.
 
         Raises:
-            FileRefused: There is none with this ID, or another person added it.
+            FileRefused: There is no table with this ID, or another person added it.
         """
         file = self.find(table_id)
         if not file.owner.is_same(person):

@@ -26,7 +26,7 @@ def parse_prices(entries: Iterable[str]) -> dict[str, int]:
     """Return the tokens for one unit of each service, from entries such as "gpu-hour=3".
 
     Raises:
-        FabricFLError: An entry has another form.
+        FabricFLError: An entry is not of the form SERVICE=TOKENS.
     """
     prices = {}
     for entry in entries:

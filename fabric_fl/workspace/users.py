@@ -122,8 +122,8 @@ class Colleague:
         passkeys: The person's passkeys; none before the first visit.
         invited: The SHA-256 of the token in an unused invitation link; "" if there is none.
         until: The time at which that link expires, in seconds since 1970.
-        linked_by: See `Actor`.
-        link_makers: What `linked_by` becomes when the open link is used.
+        linked_by: IDs of the people who made this person's invitation link, and so could have made the passkey.
+        link_makers: IDs of the people behind the unused invitation link. They become `linked_by` when the link is used.
     """
 
     id: str
@@ -342,7 +342,8 @@ class UserStore:
         """Return a copy of a colleague with a new invitation link that records who made it, and the link's token.
 
         An administrator with a certificate is not recorded as the maker until the organisation has had an approver.
-        Someone has to make the first links, and until then they may approve their own requests anyway.
+        Someone has to make the first links, and without an approver that administrator may approve their own requests
+        anyway.
         """
         token, until = secrets.token_urlsafe(24), int(time.time()) + INVITATION_SECONDS
         is_founding = not self._approver_mark.exists() and not any(each.can_approve for each in self.colleagues())
@@ -384,7 +385,7 @@ def checked_name(name: str) -> str:
     """Return a colleague's name with single spaces.
 
     Raises:
-        PeopleError: It is empty, too long, or not printable.
+        PeopleError: The name is empty, too long, or not printable.
     """
     name = " ".join(name.split())
     if not name or len(name) > _MAX_NAME_LENGTH or not name.isprintable():

@@ -367,7 +367,7 @@ def wait_for_output(profile: Path, process: subprocess.Popen[str]) -> str:
     """Wait for an organisation's process, and return what it has printed.
 
     Raises:
-        ExampleError: It failed.
+        ExampleError: The process failed.
     """
     output, _ = process.communicate(timeout=_TIMEOUT_S)
     if process.returncode:

@@ -17,7 +17,7 @@ def with_accept(checks: dict[str, str]) -> Callable[[F], F]:
     The command gets the names of the waived checks as `accept`.
 
     Args:
-        checks: What is accepted with each of the command's checks, by its name.
+        checks: By the name of each check, a description of what the user accepts by waiving it, for the help.
     """
 
     def decorate(command: F) -> F:

@@ -18,7 +18,7 @@ def trainer_for(kind: str, data: Path, holdout: Path | float | None, reading: Re
     """Return a trainer for models of this kind, on the examples in `data` and scoring on those in `holdout`.
 
     Raises:
-        DataError: A file is missing, or holds something else than two arrays of numbers.
+        DataError: A file is missing, or holds something other than two arrays of numbers.
         ModelError: No trainer is known for the kind (FL-MODEL-KIND).
     """
     examples, held_out = load_npz(data), load_npz(holdout, held_out=True)
@@ -31,7 +31,7 @@ def devices_trainer(
     """Return a trainer for an organisation's devices, scoring on the examples in `holdout`.
 
     Raises:
-        DataError: The file is missing, or holds something else than examples.
+        DataError: The file is missing, or holds something other than examples.
         DeviceError: No device is registered, or the address cannot be listened on.
     """
     from fabric_fl.devices import DeviceTrainer

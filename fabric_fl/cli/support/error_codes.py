@@ -45,10 +45,10 @@ class Explanation:
     """All that the source says about one error code.
 
     Attributes:
-        code: Such as FL-DATA-SHAPE.
-        meanings: The summaries of the exceptions that have this code. Without any, the cases say what it means.
+        code: The error code, such as FL-DATA-SHAPE.
+        meanings: The summaries of the exceptions that have this code. If there are none, `cases` explains the code.
         remedies: What to do, unless a case has its own remedy.
-        cases: The messages.
+        cases: The messages with which the code is raised.
         exceptions: The names of the classes that Python programs can catch.
     """
 

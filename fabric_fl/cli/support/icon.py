@@ -42,7 +42,7 @@ def saved_address(profile: Path) -> str:
 def forwarding_file(profile: Path, link: str) -> str:
     """Return the address of a private file that forwards a browser to a log-in link.
 
-    Every user of the computer can read a browser's arguments, so the link itself must not be one.
+    Every user of the computer can read a browser's arguments, so the link itself must not be passed as an argument.
     """
     file = profile.absolute() / "coordinator" / "login.html"
     file.parent.mkdir(mode=0o700, exist_ok=True)

@@ -21,7 +21,7 @@ def try_model(
     """Validate the invitation's model on a local table, and return the result and notes about the table.
 
     Raises:
-        FabricFLError: There is no model, or the table does not fit it.
+        FabricFLError: The invitation has no model, or the table does not match the model's schema.
     """
     if not invitation.model:
         raise FabricFLError(

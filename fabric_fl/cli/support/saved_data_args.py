@@ -41,7 +41,7 @@ class SavedDataOptions:
         """Save the options for a task in the private folder.
 
         Raises:
-            JournalError: It cannot be written.
+            JournalError: The private folder cannot be written.
         """
         from fabric_fl.jobs.journal import make_folder, writing
 
@@ -82,7 +82,7 @@ def reading_in(file: Path) -> ReadingOptions:
     """Load `ReadingOptions`, which say how to read a table's columns and values, from a JSON file.
 
     Raises:
-        FabricFLError: It cannot be read, or holds something else.
+        FabricFLError: The file cannot be read, or does not hold reading options.
     """
     from fabric_fl.data.options import reading_of
 

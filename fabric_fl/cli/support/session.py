@@ -40,7 +40,7 @@ class Session:
     def msp_id_of(self, given: str) -> str:
         """Return the MSP ID of an organisation, given that ID or its registered name.
 
-        A possible MSP ID of an unregistered organisation is returned unchanged, for the contract to check.
+        Text that could be the MSP ID of an unregistered organisation is returned unchanged, for the contract to check.
 
         Raises:
             UnknownNameError: No organisation has this name, or several have.
@@ -62,7 +62,7 @@ class Session:
 class _ConnectedSession(Session):
     """A session that opens the blob stores when a command first uses them.
 
-    Most commands never do, and importing the stores' modules would double their start-up time.
+    Most commands never use the stores, and importing the stores' modules would double their start-up time.
     """
 
     _profile: ConnectionProfile
@@ -101,7 +101,7 @@ def open_session(profile: Path) -> Iterator[Session]:
     """Connect to the ledger as the organisation in the folder `profile`, and yield a `Session`.
 
     Raises:
-        ProfileError: The folder lacks something.
+        ProfileError: A file or a setting that the connection needs is missing from the folder.
     """
     from fabric_fl.ledger import FLLedger
     from hlf.gateway import connect

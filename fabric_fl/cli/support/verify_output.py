@@ -19,7 +19,7 @@ def verified_rows(verification: Verification, *, compare: bool) -> Iterator[Row]
 
     Args:
         verification: The result of verifying an export.
-        compare: Whether the reader must still compare the root certificates, because none were given.
+        compare: Whether the reader must still check the export's root certificates, because no trusted ones were given.
     """
     for row in _detail_rows(verification):
         yield tuple(_escape_control_characters(cell) if isinstance(cell, str) else cell for cell in row)  # type: ignore[misc]

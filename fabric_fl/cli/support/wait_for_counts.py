@@ -29,7 +29,8 @@ def await_counts(
     The organisations that are still missing are printed to stderr.
 
     Args:
-        counted: Returns the draft with all counts, or None before. Its first call creates the counting task.
+        counted: Returns the draft with all counts, or None while some are missing. Its first call creates the counting
+            task.
         ledger: The contract.
         msp_id: MSP ID of the task's creator.
         name: ID of the counting task.

@@ -19,7 +19,7 @@ _FORWARDING = frozenset({"forwarded", "via", "true-client-ip", "x-client-ip", "x
 def is_own_connection(client: Address | None, server: Address | None, owner: int | None = None) -> bool:
     """Return whether a connection was opened by this process's user, or by `owner`.
 
-    Other systems than Linux do not reveal the user, so there every local process is accepted.
+    Only Linux reveals a connection's user, so on other systems every local process is accepted.
 
     Args:
         client: The client's address and port.

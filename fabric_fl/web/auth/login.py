@@ -62,7 +62,7 @@ class WelcomePage(NonRefreshingPage):
 def invitation_path(token: str) -> str:
     """Return the path of the link with which an invited colleague creates a passkey, with the token after `#`.
 
-    Browsers do not send what follows `#`, so no proxy logs it. The log-in page's script posts it instead.
+    Browsers do not send what follows `#`, so no proxy logs it. The log-in page's script posts the token instead.
     """
     return f"/login#/login/invited?{urlencode({'word': token})}"
 

@@ -34,8 +34,8 @@ class Login:
     """A log-in that was accepted.
 
     Attributes:
-        link: Opens the page in a browser, once, within a minute.
-        token: For programs: `Authorization: Bearer …`.
+        link: A URL that opens the web interface in a browser, logged in. It works once, within a minute.
+        token: The session token, which programs send as `Authorization: Bearer …`.
         until: When the session ends, in seconds since 1970.
     """
 
@@ -63,7 +63,7 @@ def log_in(url: str, identity: SigningIdentity, authority: Path | None = None) -
         authority: PEM file with the CA of the server's TLS certificate; None for this machine's trusted CAs.
 
     Raises:
-        LoginError: The page cannot be reached, or refuses.
+        LoginError: The web interface cannot be reached, or refuses the log-in.
     """
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname:

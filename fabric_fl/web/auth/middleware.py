@@ -67,7 +67,7 @@ class AccessRules:
 
     Attributes:
         hosts: Allowed host names, without port. Other names are rejected, which prevents DNS rebinding.
-        secure: Whether browsers reach it over TLS.
+        secure: Whether browsers reach the web interface over TLS.
         allows_local_reading: Whether the user who runs the server may read without a log-in; only on loopback.
         public: Public origin if a proxy forwards to the server, such as https://fl.hospital.example.
         owner: UID of the owner of the organisation's folder, who may also read without a log-in.
@@ -149,7 +149,8 @@ class SecurityMiddleware:
     async def _is_of_another_user(self, scope: Scope, session: str) -> bool:
         """Return whether a session is bound to another operating-system user than the one who sent the request.
 
-        Browsers send cookies to every port of a host, so another local user's server could have received this one.
+        Browsers send cookies to every port of a host, so another local user's server could have received this session's
+        cookie.
         """
         user = self._authenticator.bound_user(session) if session else None
         return user is not None and user != await run_in_threadpool(local_user, scope, self._rules)
@@ -161,8 +162,8 @@ class SecurityMiddleware:
     async def _can_read_anonymously(self, scope: Scope, headers: Headers, token: str) -> bool:
         """Return whether a request may read without a session.
 
-        It may if it asks for /metrics with the metrics token, or comes straight over loopback from the user who runs
-        the server or owns its folder.
+        A request may do so if it asks for /metrics with the metrics token, or comes straight over loopback from the
+        user who runs the server or owns its folder.
         """
         if scope["path"] == _METRICS and self._authenticator.is_metrics_token(token):
             return True
@@ -200,7 +201,7 @@ class SecurityMiddleware:
     ) -> Response | None:
         """Return an error response for a PUT of a table without a valid session or CSRF token; otherwise None.
 
-        It needs only the headers, so that the large body is not read first.
+        The check needs only the headers, so that the large body is not read first.
         """
         if person is None:
             return _error_json_response(401, "FL-PAGE-LOGIN", "nobody is logged in")
@@ -239,7 +240,7 @@ def cookie_name(organisation: str, rules: AccessRules) -> str:
 def local_user(scope: Scope, rules: AccessRules) -> int | None:
     """Return the UID of the operating-system user who sent a request over loopback; None if it is unknown.
 
-    It is always None for a server that other computers can reach.
+    The result is always None for a server that other computers can reach.
     """
     client, server = scope.get("client"), scope.get("server")
     return user_of(client, server) if rules.allows_local_reading and client and server else None

@@ -50,7 +50,7 @@ class Person:
         roles: Roles on the ledger, from the certificate.
         may: Roles in the web interface, from `fabric_fl.workspace.users.ROLES`.
         id: ID of an invited colleague; "" for a user who logged in with a certificate.
-        linked_by: See `Actor`.
+        linked_by: IDs of the people who made this user's invitation link, and so could have made the passkey.
     """
 
     msp_id: str
@@ -127,7 +127,7 @@ class Authenticator:
         """Register an invited colleague's new passkey, and return a session token.
 
         Raises:
-            FabricFLError: The link was used, or is too old; or the passkey is not one for this page.
+            FabricFLError: The link was used, or is too old; or the passkey was not made for this web interface.
         """
         challenge = passkeys.challenge_of(answer)
         self._require_fresh_challenge(challenge)
@@ -239,7 +239,7 @@ class Authenticator:
         """Exchange the one-time ticket in a log-in link for its session token.
 
         Raises:
-            LoginError: It is not valid, is too old, or was used.
+            LoginError: The ticket is not valid, is too old, or was used.
         """
         token = self._tickets.take(ticket)
         if token is None:

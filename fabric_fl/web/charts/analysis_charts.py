@@ -54,7 +54,7 @@ class RiskLine:
         style: CSS class of its colour.
         points: Points of its SVG polyline, in percent from the left and from the top.
         at_risk: About how many people were still observed at each mark of the time axis; "" after its end.
-        horizon: Its height and its risk at the time horizon; None without one.
+        horizon: The curve's height in the chart, and its risk, at the time horizon; None if there is no horizon.
     """
 
     name: str
@@ -113,11 +113,11 @@ class ForestRow:
 
     Attributes:
         name: The column, or its level.
-        detail: What it is compared with, or the amount that it is for.
+        detail: The reference level, or the increase in the column's value that the estimate refers to.
         estimate: The estimate as text, or the reason why there is none.
         interval: The confidence interval as text; "" if there is none.
         places: Positions of the lower limit, the estimate and the upper limit; None if the row is not drawn.
-        is_clear: Whether the result names this column.
+        is_clear: Whether the result in words names this column.
     """
 
     name: str
@@ -328,9 +328,9 @@ def _legacy_survival_curves(report: Report | None) -> Curves | None:
 def _time_axis_labels(times: Sequence[Time], horizon: Time | None) -> dict[int, str]:
     """Return the labels of a risk chart's time axis, by index into `times`, chosen so that they do not overlap.
 
-    The start and the time horizon come first, then round times.
+    Where labels would overlap, the start and the time horizon take priority, then times that are whole numbers.
 
-    All are in one unit, which only the last label names.
+    All labels are in one unit, which only the last label names.
     """
     unit, gap = (horizon or times[-1]).unit, times[-1].value * _TICK_GAP / 100
 

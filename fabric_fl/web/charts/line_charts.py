@@ -51,8 +51,8 @@ class Plot:
 
     Attributes:
         better: "more" or "less": the direction in which the metric improves.
-        guess: The baseline that the simplest guess reaches; None if it is unknown.
-        guess_name: What the legend calls that line.
+        guess: The metric's value for the simplest guess, drawn as a baseline; None if it is unknown.
+        guess_name: What the legend calls the baseline.
         overall: What the legend calls the line of all organisations together.
     """
 
@@ -73,7 +73,7 @@ class Sparkline:
     """A small curve without axes.
 
     Attributes:
-        overall: Whether it is the weighted mean or the median, in these words.
+        overall: The name of the statistic that the curve shows: the weighted mean or the median.
         path: Its SVG path, in a box of 100 by 30.
         first: The text of its first value.
         last: The text of its newest value.
@@ -100,7 +100,7 @@ def plots(
 
     Args:
         measured: What the validators measured, by round.
-        guesses: What the simplest guess reaches, by metric.
+        guesses: Each metric's value for the simplest guess, drawn as a baseline.
         first_metric: The first chart's metric. The loss follows it.
         order: Organisations by MSP ID, so that each has the same colour in all charts.
     """
@@ -119,7 +119,8 @@ def plots(
 def comparison_plots(tasks: Mapping[str, Mapping[int, RoundMetrics]]) -> list[Plot]:
     """Return a chart for each metric with one line for each task, from each task's measurements by its ID.
 
-    A mean is not compared with a median: if one task has no mean, all lines are medians.
+    A mean is not compared with a median: if one task lacks the weighted mean of its validators' metrics, all lines show
+    the validators' median.
     """
     is_mean = all(metrics.mean for measured in tasks.values() for metrics in measured.values())
     overall = {task: _overall_curves(measured, is_mean=is_mean)[0] for task, measured in tasks.items()}
@@ -151,7 +152,7 @@ def sparkline(measured: Mapping[int, RoundMetrics]) -> Sparkline | None:
 def _overall_curves(measured: Mapping[int, RoundMetrics], *, is_mean: bool = True) -> tuple[dict[str, _Points], str]:
     """Return each metric's curve over rounds, combined across validators, and the name of the statistic used.
 
-    That is the weighted mean if `is_mean` is set and every round has one, and otherwise the median.
+    The statistic is the weighted mean if `is_mean` is set and every round has one, and otherwise the median.
     """
     means = {number: metrics.mean for number, metrics in measured.items()}
     is_mean = is_mean and all(means.values())

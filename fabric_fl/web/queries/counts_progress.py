@@ -27,7 +27,7 @@ class BeingCounted:
         missing: Organisations that have not joined yet.
         counted: Whether the combined counts are available.
         declined: Organisations that have declined to take part.
-        has_ended: Whether it ended before the counts were available.
+        has_ended: Whether the counting task ended before the counts were available.
     """
 
     task: dict[str, Any]
@@ -60,7 +60,7 @@ def as_people_see(reading: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLin
 def being_counted(reading: Snapshot, caller: Caller, task: str) -> BeingCounted | None:
     """Return the progress of a question's initial counts, such as which organisations are still missing.
 
-    Return None if it has no initial counts, or if its main task already exists.
+    Return None if the question has no initial counts, or if its main task already exists.
     """
     ledger = mirrored_ledger(reading, caller)
     question = Question(ledger, task)

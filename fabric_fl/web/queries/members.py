@@ -78,7 +78,7 @@ def member(reading: Snapshot, msp_id: str) -> Member:
     """Return one organisation's profile, data declarations, and contributions to tasks.
 
     Raises:
-        LedgerRefused: It is not registered.
+        LedgerRefused: The organisation is not registered.
     """
     record = require_record(reading, Participant, msp_id)
     voting = voters(reading)

@@ -39,7 +39,7 @@ class Share:
         score: The sum of its scores, in millionths; None if it has none.
         paid: Its payment, in tokens.
         training: The part of `paid` that is for training.
-        checking: The part that is for checking.
+        checking: The part of `paid` that is for checking.
     """
 
     msp_id: str
@@ -70,7 +70,7 @@ class Pay:
     Attributes:
         scoring: The task's scoring rule, as recorded on the ledger.
         unpaid: What is left of the budget.
-        older: The number below which the next page of rounds begins; None on the last.
+        older: The number below which the next page of rounds begins; None on the last page.
     """
 
     task: str

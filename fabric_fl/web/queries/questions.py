@@ -31,8 +31,8 @@ class Progress:
     Attributes:
         stage: One of waiting, stopped, running, answered, lapsed and ended (without a result).
         missing: The organisations that have not joined.
-        declined: Those of them that have said that they do not take part.
-        why: Why it has stopped, as a sentence; "" in any other stage.
+        declined: The missing organisations that have declined to take part.
+        why: Why the question has stopped, as a sentence; "" in any other stage.
     """
 
     stage: str
@@ -111,7 +111,7 @@ def question_line(reading: Snapshot, ledger: FLLedger, question: Question, valid
     """Return the summary of a question that pages show: its name, text, progress, validity and dates.
 
     Raises:
-        LedgerRefused: It has not been asked.
+        LedgerRefused: There is no such question.
     """
     terms = terms_of(question.current.data)
     plan = (terms and terms.plan) or Plan("")

@@ -72,7 +72,7 @@ class Part:
         score: Score of its update, in millionths; None if it has none.
         paid: Its payment, in tokens; None until the round is settled.
         training: The part of `paid` that is for training.
-        checking: The part that is for checking.
+        checking: The part of `paid` that is for checking.
     """
 
     msp_id: str

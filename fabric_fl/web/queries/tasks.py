@@ -79,7 +79,7 @@ class TaskReport:
         waits: What its current round waits for.
         seconds_left: Estimated time until its last model, at the recent pace; None if it is unknown.
         unpaid: What is left of the budget.
-        older: The number below which the next page of rounds begins; None on the last.
+        older: The number below which the next page of rounds begins; None on the last page.
         declined: Organisations that have declined to take part.
     """
 
@@ -127,7 +127,8 @@ def task_report(
 ) -> TaskReport:
     """Return a task's status, what it waits for, its estimated time left, its metrics and one page of its rounds.
 
-    Only the JSON API needs its curves; pages draw `measurements`.
+    The metric curves are included only if `with_curves` is set. The JSON API needs them; pages draw their charts from
+    `measurements` instead.
 
     Raises:
         LedgerRefused: There is no such task.

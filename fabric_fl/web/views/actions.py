@@ -133,7 +133,7 @@ def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
     """Return the object that manages the network's membership.
 
     Raises:
-        FabricFLError: The network was not started from here, or `signs` is set and the server cannot sign.
+        FabricFLError: The network was not started from this machine, or `signs` is set and the server cannot sign.
     """
     if signs:
         require_signing(organisation)
@@ -152,7 +152,7 @@ def _admit(members: Members, who: str, words: str, *, inside: bool) -> ActionRes
     Args:
         members: Manages the network's membership.
         who: Request ID of the motion.
-        words: "same" where the newcomer has read the same six words.
+        words: "same" if the user has confirmed that the newcomer read out the same six words.
         inside: Whether the user has confirmed the newcomer's private addresses.
 
     Raises:

@@ -21,7 +21,7 @@ class Agreement:
 
     Attributes:
         trainers: The organisations that contribute data.
-        plan: In sentences; empty if the task has none.
+        plan: The task's plan, in sentences; empty if the task has none.
         specification: The task, as the ledger has it.
     """
 
@@ -36,7 +36,7 @@ class Contact:
 
     Attributes:
         msp_id: The organisation.
-        text: What it has published; "" if nothing.
+        text: The contact details that the organisation has published; "" if there are none.
         email: The first e-mail address in that text; "" if there is none.
     """
 

@@ -42,7 +42,7 @@ class RiskCalculator:
         digest: Digest of the model.
         people: Sentence about the records that it was fitted to.
         checked: Sentence about the organisations that have validated it.
-        warnings: That the result was withdrawn or replaced, or has learnt from data that were revoked.
+        warnings: Sentences saying that the result was withdrawn or replaced, or has learnt from data that were revoked.
     """
 
     CAUTION: ClassVar = "It is not a medical device. Use it to inform a discussion, not to make a decision."
@@ -99,7 +99,7 @@ def current_calculator(ledger: FLLedger, organisation: Organisation, task: Task)
     """Build the risk calculator for a task's recommended model: the best one, or else the newest.
 
     Raises:
-        StudyError: There is none (FL-CALCULATOR); the message says why.
+        StudyError: The task has no calculator (FL-CALCULATOR); the message says why.
     """
     number = number_to_use(ledger, task.id)
     if not number:

@@ -39,8 +39,8 @@ def compare_page(view: View, names: Sequence[str]) -> ComparePage:
     """Return the page that compares the metric curves and the settings of the training tasks with these IDs.
 
     Raises:
-        LedgerRefused: One of them does not exist.
-        FabricFLError: There are too few or too many, or one is not a training task.
+        LedgerRefused: One of the tasks does not exist.
+        FabricFLError: There are too few or too many tasks, or one is not a training task.
     """
     names = tuple(dict.fromkeys(names))
     remedy = f"Under Training tasks, tick 2 to {COLOURS} tasks and choose Compare."

@@ -65,7 +65,8 @@ class ClosingReport:
         curves: Survival curves from a companion task; None if there are none.
         answer: The result of an analysis in words; None for other kinds.
         contributions: Each organisation's contribution, or why there are none; None for an analysis.
-        payments: What each was paid for training and for checking, also validators that did not train.
+        payments: What each organisation was paid for training and for checking, including validators that did not
+            train.
         findings: Whose updates were idle or harmful.
     """
 
@@ -184,7 +185,7 @@ def closing_report(
         began_ms: When the task was created: milliseconds since 1970.
         ended_ms: When its newest model was committed.
         findings: What the scores show, if the caller knows it. Otherwise all opened scores are read.
-        measured: The metrics of the rounds to draw, if the caller knows them. Otherwise all are read.
+        measured: The metrics of the rounds to draw, if the caller knows them. Otherwise those of all rounds are read.
 
     Raises:
         LedgerRefused: There is no such task.

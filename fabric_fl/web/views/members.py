@@ -36,8 +36,8 @@ class OpenVote:
         votes: The organisations in favour.
         against: The organisations that have voted against it.
         votes_needed: A sentence with the number of votes that it still needs.
-        buttons: To vote, or to withdraw the vote.
-        command: The same on the command line.
+        buttons: The buttons to vote, or to withdraw the vote.
+        command: The command that does the same as the buttons.
     """
 
     question: str
@@ -53,8 +53,9 @@ class Newcomers:
     """The organisations that ask to join.
 
     Attributes:
-        requests: Those on which no member has voted yet.
-        names: The names for votes on the others, by MSP ID: a newcomer cannot register before it is admitted.
+        requests: The requests to join on which no member has voted yet.
+        names: Display names by MSP ID, including the newcomers that are being voted on. Their names come from their
+            requests, because a newcomer cannot register before it is admitted.
     """
 
     requests: Sequence[MembershipProposal]

@@ -203,7 +203,7 @@ def _form_values(snapshot: Snapshot, sent: QueryParams) -> dict[str, Any]:
 def _masking_fields(choice: str | None, groups: str, parts: str) -> dict[str, str]:
     """Translate the form's choice of masked, grouped or scored updates into the fields `groups` and `parts`.
 
-    Without a choice, it is inferred from those two fields.
+    If the form has no such choice, the choice is inferred from `groups` and `parts`.
     """
     is_one = parts in ("", "1")
     if choice == _MASKED:

@@ -145,7 +145,7 @@ class JobServices:
         """Dry-run a task on a stored table without sending anything, and return warnings to read before joining.
 
         Raises:
-            TableError: `participant run` would stop with this error.
+            TableError: The table cannot be used for the task, as `participant run` would find later.
         """
         preview = _examine_in_subprocess(task, self.run_inputs(task.to_json(), TABLE, file, reading)).preview
         if preview is not None and preview.obstacle is not None:
@@ -169,7 +169,7 @@ class JobServices:
     def begin(self, ledger: FLLedger, task: str, inputs: RunInputs, file: StoredTable | None, by: Actor) -> None:
         """Have the supervisor start `participant run` for a task, and request an approval first if one is needed.
 
-        The job waits for that approval. A new one is also requested if an approver has declined before.
+        The job waits for that approval. A new approval is also requested if an approver has declined before.
         """
         require_open(ledger, task)
         if self.needs_approval or self.consent(task).answer is Answer.NO:
@@ -203,9 +203,10 @@ class Invitation:
     """What a question asks of this organisation.
 
     Attributes:
-        task: The task that gives the result, or that of the initial counts until the other is created.
-        terms: What its columns mean; None if it has none.
-        brings: A table, arrays, a log, nothing, or a program of the organisation's own.
+        task: The task that gives the result, or the task of the initial counts while the main task does not exist yet.
+        terms: The task's data specification, which says what its columns mean; None if the task has none.
+        brings: What the organisation must supply: a table, arrays, a log, nothing, or a program of the organisation's
+            own.
     """
 
     task: Task
@@ -218,9 +219,9 @@ class Approval:
     """How far the approval of a question is, if the organisation needs one.
 
     Attributes:
-        request: What an approver was asked; None until then.
+        request: The request for approval; None until one is made.
         approvers: The colleagues who can approve it.
-        is_outdated: Whether the request was about the initial counts, and the model needs its own.
+        is_outdated: Whether the request was about the initial counts, so that the main task needs a new request.
         is_lacking: Whether the request is not approved.
         refusal: The latest decision if it declines the request or withdraws the approval.
     """

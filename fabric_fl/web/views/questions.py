@@ -25,9 +25,9 @@ class PendingAction:
     """What a question needs from the reader.
 
     Attributes:
-        why: A sentence; "" if the button says enough.
-        button: The next step.
-        address: Where it is done.
+        why: A sentence that says why the reader must act; "" if the button says enough.
+        button: The label of the button for the next step.
+        address: The address of the page on which that step is done.
     """
 
     why: str
@@ -40,7 +40,7 @@ class Entry:
     """A question in the list.
 
     Attributes:
-        question: Its words and its state.
+        question: The question's text and state.
         result: The first sentence of its result; "" if there is none, or if it cannot be fetched now.
         errand: What it needs from the reader; None if nothing.
         models: In a training task, how many models are committed, and how many are planned; otherwise None.

@@ -18,12 +18,13 @@ class TaskControls:
     """The choices that a question's page offers.
 
     Attributes:
-        task: The ID of the task that they are about.
+        task: The ID of the task that the choices concern.
         is_ours: Whether this organisation created it.
         has_result: Whether the question has a committed model.
         can_withdraw: Whether this organisation can withdraw the question.
-        end: The button to end the task; None if this organisation has no say, has asked already, or should withdraw.
-        following: A name for a task that continues from its newest model; "" if none can.
+        end: The button to end the task; None if this organisation may not end it, has already asked to, or should
+            withdraw the question instead.
+        following: A name for a task that continues from its newest model; "" if the task cannot be continued.
         repeats: Whether that task is the same analysis again, for new patients.
         is_masked: Whether updates are masked.
         trainers: Who takes part now, by MSP ID.

@@ -79,12 +79,13 @@ class Review:
 
 @dataclass(frozen=True)
 class Trade:
-    """One use of tokens.
+    """A web form for one action with tokens, which the user reviews before confirming it.
 
     Attributes:
-        review: Returns the review, given the ledger, the organisation's MSP ID and the fields.
-        about: The fields that the link to the form has set.
-        fields: What the person types.
+        review: Returns what the user reads before confirming, given the ledger, the organisation's MSP ID and the
+            fields.
+        about: Names of the fields whose values come from the link to the form.
+        fields: The inputs that the user fills in.
         record: The kind of record that its request creates; None if it changes an existing order or offer.
     """
 

@@ -49,7 +49,7 @@ class Earnings:
 
     Attributes:
         pay: Its reward budget and scoring rule, and the newest paid rounds.
-        rows: The highest contribution first, then the highest payment.
+        rows: One row for each organisation: the highest contribution first, then the highest payment.
         paid: The sum of all payments, in tokens.
         unscored: A sentence that says why there are no contributions; None if there are.
         plot: The contributions over the rounds; None unless two rounds were scored.
@@ -71,7 +71,7 @@ class Checker:
     Attributes:
         msp_id: The organisation.
         results: For each round: whether it got the committed result; None if it gave none.
-        differed: The numbers of the rounds in which it got another one.
+        differed: The numbers of the rounds in which it got a different result.
     """
 
     msp_id: str
@@ -84,10 +84,10 @@ class Checks:
     """The validators' results for some rounds of a task.
 
     Attributes:
-        task: Its ID.
-        rounds: The newest first, also those that made no model.
-        committed: The numbers of those that made a model, in order.
-        checkers: Each organisation that was a validator in one of these, or recomputed it.
+        task: The task's ID.
+        rounds: The rounds, the newest first, including those that made no model.
+        committed: The numbers of the rounds that made a model, in order.
+        checkers: Each organisation that was a validator in one of the rounds, or recomputed one.
         older: The value of `before` for the earlier rounds; None if there are none.
     """
 

@@ -6,7 +6,7 @@ from threading import Barrier, Thread
 
 import numpy as np
 import pytest
-from tff_tasks import FEATURES, data, task_of
+from tff_tasks import FEATURES, data, keras_model, task_of
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning import TFFTrainer, describe_keras_model
@@ -75,6 +75,24 @@ def test_trainers_of_one_task_trace_it_once_and_get_what_each_gets_alone(monkeyp
 
     assert together == alone
     assert len(traced) == 3  # training, evaluation and gradient
+
+
+def test_trainers_that_share_a_model_keep_their_own_class_weights_and_train_its_activity_regularizer():
+    keras = libraries().tf.keras
+    built = keras_model(keras.layers.Dense(5, "tanh", activity_regularizer=keras.regularizers.L2(0.1)))
+    described, (x, y) = describe_keras_model(built, "binary_crossentropy"), data()
+    task, first, weights = task_of(described, epochs=1, batch_size=len(y)), built.get_weights(), (1, 3, 0.5)
+    trainers = [TFFTrainer((x, y), class_weight=None if weight == 1 else {0: weight}) for weight in weights]
+
+    with ThreadPoolExecutor(3) as pool:
+        updates = list(pool.map(lambda trainer: trainer.train(task, described.initial, 1).delta.arrays(), trainers))
+
+    built.compile(keras.optimizers.SGD(0.1), "binary_crossentropy")
+    for weight, update in zip(weights, updates, strict=True):
+        built.set_weights(first)
+        built.train_on_batch(x, y, sample_weight=np.where(y == 0, weight, 1.0))
+        for delta, before, after in zip(update, first, built.get_weights(), strict=True):
+            np.testing.assert_allclose(delta, before - after, atol=1e-6)
 
 
 def test_trainers_go_on_together_after_the_executor_was_ended():

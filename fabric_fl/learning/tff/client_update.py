@@ -93,8 +93,12 @@ class ClientUpdate:
         self._model = keras_model
         self._loss = make_loss(task.loss)
         self._optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
-        self._tff_model = None if like_tff is None else as_tff_model(keras_model, task.loss, like_tff)
-        for name in () if like_tff is None else ("forward_pass", "predict_on_batch"):
+        # TFF's model calls the layers in one function and adds their losses in another, where these do not exist.
+        is_wrapped = like_tff is not None and not any(
+            layer.activity_regularizer for layer in keras_model._flatten_layers()
+        )
+        self._tff_model = as_tff_model(keras_model, task.loss, like_tff) if is_wrapped else None
+        for name in () if self._tff_model is None else ("forward_pass", "predict_on_batch"):
             method = getattr(type(self._tff_model), name).python_function
             setattr(self._tff_model, name, without_autograph(partial(method, self._tff_model)))
         self._in_place = like_tff is None and task.optimizer == "sgd"

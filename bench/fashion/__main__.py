@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from bench.fashion import data, report
-from bench.fashion.meter import measure
+from bench.fashion.meter import can_confine_to_loopback, measure
 from bench.fashion.runs import SERIES, Run
 from bench.growth import has_fabric
 from bench.masking import FLOWER
@@ -87,6 +87,8 @@ def _is_chosen(run: Run, given: argparse.Namespace) -> bool:
 def _lacking(run: Run, before: Path | None) -> str | None:
     if run.program == "flower" and FLOWER not in os.environ:
         return f"{FLOWER} names no Python with flwr[simulation] and TensorFlow"
+    if run.program == "flower" and not can_confine_to_loopback():
+        return "Ray runs only in a network namespace; install `unshare` and `/sbin/ip`, and allow user namespaces"
     if run.engine == "fabric" and not has_fabric():
         return "Fabric's peer is not on PATH or in FABRIC_BIN"
     if run.is_earlier and (before is None or not (before / "fabric_fl").is_dir()):

@@ -10,14 +10,13 @@ import json
 import os
 import sys
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
 from bench.fashion import bare_steps, data, keras_training
-from bench.fashion.runs import Run
+from bench.fashion.runs import CONVERGENCE, Run
 
 Weights = list[np.ndarray]
 Finish = Callable[..., None]
@@ -56,8 +55,11 @@ def _train_task(
         usual = {"k": len(training), "aggregation": {"rule": "none"}, "seed": run.seed, "budget": _TOKENS}
         usual |= {"min_updates": len(training), "patience_s": 600}  # No round leaves out a slow organisation.
         creator.create_task("fashion", model, rounds=run.rounds, horizon_rounds=run.rounds, **(usual | dict(fields)))
-        with suppress(TrainingError):  # That an algorithm diverges is a result, too.
+        try:
             network.train("fashion", training, holdout=held_out, **options)
+        except TrainingError:  # That an algorithm diverges is a result. A timed run that ends early would seem quick.
+            if run.name not in {algorithm.name for algorithm in CONVERGENCE}:
+                raise
         last = creator.latest("fashion")
         finish(digest=last.digest)
         return [creator.model("fashion", number + 1).weights.tensors.arrays() for number in range(last.number)]
@@ -69,20 +71,22 @@ def with_tff(run: Run, finish: Finish) -> list[Weights]:
 
     training, held_out = run.examples()
     first, slices = data.network(run.seed).get_weights(), tf.data.Dataset.from_tensor_slices
-    training = [slices(tuple(part)).shuffle(len(part.y)).batch(data.BATCH_SIZE) for part in training.values()]
+    training = [slices(tuple(part)) for part in training.values()]
     held_out = [slices(tuple(part)).batch(1024) for part in held_out.values()]
 
     def model_fn() -> Any:
         loss, accuracy = tf.keras.losses.SparseCategoricalCrossentropy(), tf.keras.metrics.SparseCategoricalAccuracy()
-        return tff.learning.models.from_keras_model(data.network(), loss, training[0].element_spec, metrics=[accuracy])
+        return tff.learning.models.from_keras_model(data.network(), loss, held_out[0].element_spec, metrics=[accuracy])
 
     optimizer = tff.learning.optimizers.build_sgdm(data.LEARNING_RATE, data.MOMENTUM)
     process = tff.learning.algorithms.build_weighted_fed_avg(model_fn, optimizer)
     evaluation = tff.learning.algorithms.build_fed_eval(model_fn)
     state = process.set_model_weights(process.initialize(), tff.learning.models.ModelWeights(first, []))
     unmeasured, models = evaluation.initialize(), []
-    for _ in range(run.rounds):
-        state = process.next(state, training).state
+    for number in range(run.rounds):
+        # TFF sends a dataset to its executor anew in each round, so with one seed it would repeat its order.
+        shuffled = [part.shuffle(len(part), seed=number).batch(data.BATCH_SIZE) for part in training]
+        state = process.next(state, shuffled).state
         weights = process.get_model_weights(state)
         evaluation.next(evaluation.set_model_weights(unmeasured, weights), held_out)
         models.append(list(weights.trainable))

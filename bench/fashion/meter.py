@@ -31,6 +31,14 @@ _OFFLINE_FLOWER = {
 _ONLY_LOOPBACK = ("unshare", "--map-root-user", "--net", "sh", "-c", '/sbin/ip link set lo up && exec "$@"', "sh")
 
 
+def can_confine_to_loopback() -> bool:
+    """Return whether a process can get a network namespace with only the loopback interface, which Flower needs."""
+    try:
+        return subprocess.run([*_ONLY_LOOPBACK, "true"], capture_output=True, check=False).returncode == 0
+    except FileNotFoundError:
+        return False
+
+
 def measure(run: Run, flower_python: str | None, checkout: Path | None) -> dict[str, Any]:
     """Return a run's seconds and processor seconds up to its last model, its peak memory, and its accuracies.
 

@@ -22,15 +22,16 @@ Ten organisations have uneven shares of Fashion-MNIST's 60,000 images, and train
 20 rounds, as in [`examples/fashion.py`](../examples/fashion.py). Only fabric-fl verifies the rounds. It runs on
 devnet, unless a row says otherwise."""
 _JOB_METHOD = """\
-All get the same split, first weights and settings, and measure each model on 5% of each organisation's images.
-Accuracy is that on the 10,000 test images. Each row is one run, timed from the start of its program to its last
-model, with the peak memory of all its processes."""
+All get the same split, first weights and settings. Each organisation holds out 5% of its images. The simulations
+measure each model on those of all ten; in fabric-fl, the seven validators measure it on theirs. Accuracy is that on
+the 10,000 test images. Each row is one run, timed from the start of its program to its last model, with the peak
+memory of all its processes."""
 _ALGORITHMS = """\
 ## Algorithms for uneven organisations
 
-The same network is trained with plain SGD at the organisations, for one epoch in each round, in one run for each
-[algorithm](models.md#uneven-organisations). The figures are the mean accuracy of the last five rounds. With all
-images in one place, the best five epochs in a row reach {:.1%}."""
+Ten organisations train a small convolutional network on Fashion-MNIST with plain SGD, for one epoch in each round, in
+one run for each [algorithm](models.md#uneven-organisations). The figures are the mean accuracy on the test images in
+the last five rounds. With all images in one place, the best five epochs in a row reach {:.1%}."""
 
 
 def read(file: Path) -> Saved:
@@ -51,7 +52,7 @@ def blocks(saved: Saved) -> dict[str, str]:
         measured = [_JOB, f"![{_ALTERNATIVE}](pictures/{_COMPARISON})", summary.comparison(saved, for_users=True)]
         measured += [_JOB_METHOD, summary.over_seeds(saved)]
     if summary.has_convergence(saved):
-        picture = f"![Accuracy by round of each algorithm, on two splits](pictures/{_CONVERGENCE})"
+        picture = f"![Accuracy by round of each algorithm](pictures/{_CONVERGENCE})"
         measured += [_ALGORITHMS.format(summary.pooled_accuracy(saved)), picture, summary.convergence(saved)]
         models = [summary.best_settings(saved)]
     pages = {

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean
 from typing import Any
 
+from bench.fashion.data import BATCH_SIZE
 from bench.fashion.runs import COMPARISON, CONVERGENCE, SEEDS, Run
 
 Saved = Mapping[str, Mapping[str, Any]]
@@ -49,7 +50,8 @@ def pooled_accuracy(saved: Saved) -> float | None:
 
 
 def has_convergence(saved: Saved) -> bool:
-    return pooled_accuracy(saved) is not None and bool(converged(saved, "dirichlet"))
+    """Return whether training in one place and every algorithm on the first split are saved."""
+    return all(run.key in saved for run in CONVERGENCE if run.split == "dirichlet")
 
 
 def headline(saved: Saved) -> str:
@@ -111,23 +113,28 @@ def convergence(saved: Saved) -> str:
     cells: dict[str, dict[str, str]] = {}
     for split in SPLIT_NAMES:
         for run, shares in converged(saved, split):
-            outcome = (
-                "diverged" if len(shares) < saved[run.key]["settings"]["rounds"] else f"{fmean(shares[-_LAST:]):.1%}"
-            )
+            outcome = "diverged" if _has_diverged(saved[run.key]) else f"{fmean(shares[-_LAST:]):.1%}"
             cells.setdefault(run.label, {})[split] = f"{outcome} after {len(shares)} rounds"
-    rows = [(label, *(own.get(split, "") for split in SPLIT_NAMES)) for label, own in cells.items()]
-    return _table(("", *SPLIT_NAMES.values()), rows) if rows else ""
+    splits = {split: name for split, name in SPLIT_NAMES.items() if converged(saved, split)}
+    rows = [(label, *(own.get(split, "") for split in splits)) for label, own in cells.items()]
+    return _table(("", *splits.values()), rows) if rows else ""
 
 
 def best_settings(saved: Saved) -> str:
     """Return a sentence with the fields of the best algorithm on the first split."""
-    run, _ = max(converged(saved, "dirichlet"), key=lambda each: fmean(each[1][-_LAST:]))
-    fields = (f"`{name}: {json.dumps(run.fields[name])}`" for name in ("training", "server") if name in run.fields)
+    finished = [(run, shares) for run, shares in converged(saved, "dirichlet") if not _has_diverged(saved[run.key])]
+    run, _ = max(finished, key=lambda each: fmean(each[1][-_LAST:]))
+    given = run.fields | {"training": run.fields["training"] | {"batch_size": BATCH_SIZE}}
+    fields = (f"`{name}: {json.dumps(given[name])}`" for name in ("training", "server") if name in given)
     return (
         f"If your organisations have uneven shares of the classes, start with {run.label}: "
         + " and ".join(fields).replace('"', "")
         + ". It was the best of the algorithms [on Fashion-MNIST](measured.md#algorithms-for-uneven-organisations)."
     )
+
+
+def _has_diverged(record: Mapping[str, Any]) -> bool:
+    return len(record["accuracy"]) < record["settings"]["rounds"]
 
 
 def _outcome(record: Mapping[str, Any]) -> str:

@@ -1,9 +1,12 @@
 """The splits of Fashion-MNIST, and what the manual says of the saved runs."""
 
+import sys
+
 import numpy as np
 import pytest
 
 from bench import results
+from bench.fashion import __main__ as command
 from bench.fashion import data, report
 from bench.fashion.runs import COMPARISON, CONVERGENCE
 
@@ -52,3 +55,32 @@ def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
     assert "before tuning" not in pages["docs/measured.md"]
     assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/models.md"]
     assert sorted(path.name for path in tmp_path.glob("*.png")) == ["convergence.png", "fashion.png"]
+
+
+def test_an_algorithm_is_recommended_only_after_all_have_run_and_not_if_it_diverged():
+    saved, last = {}, {"scaffold": [0.9] * 6, "fedprox": [0.85] * 10}
+    for run in (run for run in CONVERGENCE if run.split == "dirichlet"):
+        assert not any(report.blocks(saved).values())
+        saved[run.key] = {"accuracy": last.get(run.name, [0.8] * 10), "settings": {"rounds": 10}}
+
+    pages = report.blocks(saved)
+
+    assert "start with FedProx" in pages["docs/models.md"]
+    assert "batch_size: 64" in pages["docs/models.md"]
+    assert "two classes" not in pages["docs/measured.md"]
+
+
+@pytest.mark.parametrize("has_unshare", [True, False])
+def test_flower_is_skipped_where_it_cannot_be_confined_to_loopback(has_unshare, tmp_path, monkeypatch, capsys):
+    if has_unshare:
+        (tmp_path / "unshare").write_text("#!/bin/sh\nexit 1\n")
+        (tmp_path / "unshare").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("FLOWER_PYTHON", "/bin/false")
+    monkeypatch.setattr(command.signal, "signal", lambda *_: None)
+    monkeypatch.setattr(command, "measure", lambda *_: pytest.fail("Flower was started"))
+    monkeypatch.setattr(sys, "argv", ["fashion", "--only", "flower", "--results", str(tmp_path / "runs.json")])
+
+    command.main()
+
+    assert "skipping flower/dirichlet/0: Ray runs only in a network namespace" in capsys.readouterr().err

@@ -21,6 +21,7 @@ _DISTURBING = 0.1
 
 
 def main() -> None:
+    """Measure the Fashion-MNIST benchmark runs that the command line selects, save the results, and print tables."""
     parser = _parser()
     given = parser.parse_args()
     sizes = {name: value for name in _SIZES if (value := getattr(given, name)) is not None}
@@ -51,6 +52,7 @@ def main() -> None:
 
 
 def _parser() -> argparse.ArgumentParser:
+    """Return the argument parser of `python -m bench.fashion`."""
     parser = argparse.ArgumentParser(prog="python -m bench.fashion", description="Measure a job on Fashion-MNIST.")
     add = parser.add_argument
     add("series", nargs="?", choices=SERIES, default="comparison", help="frameworks (default), or algorithms")
@@ -75,16 +77,19 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _absolute(path: str) -> Path:
+    """Return a path from the command line as an absolute path."""
     return Path(path).resolve()
 
 
 def _is_chosen(run: Run, given: argparse.Namespace) -> bool:
+    """Return whether a benchmark run matches the options `--only`, `--seed` and `--split`."""
     return (
         run.name in (given.only or [run.name]) and given.seed in (None, run.seed) and given.split in (None, run.split)
     )
 
 
 def _lacking(run: Run, before: Path | None) -> str | None:
+    """Return which prerequisite of a benchmark run is missing, such as Flower or Fabric; None if there is none."""
     if run.program == "flower" and FLOWER not in os.environ:
         return f"{FLOWER} names no Python with flwr[simulation] and TensorFlow"
     if run.program == "flower" and not can_confine_to_loopback():

@@ -26,6 +26,7 @@ _TOKENS = 100_000
 
 
 def with_fabric_fl(run: Run, finish: Finish) -> list[Weights]:
+    """Train a benchmark run with fabric-fl's built-in training, and return the weights after each round."""
     training = {"optimizer": "sgdm", "learning_rate": data.LEARNING_RATE, "momentum": data.MOMENTUM}
     fields = {"loss": data.LOSS, **run.fields}
     fields["training"] = {"batch_size": data.BATCH_SIZE, **run.fields.get("training", training)}
@@ -33,6 +34,7 @@ def with_fabric_fl(run: Run, finish: Finish) -> list[Weights]:
 
 
 def with_own_code(run: Run, finish: Finish) -> list[Weights]:
+    """Train a benchmark run with fabric-fl and a user's Keras `fit`, and return the weights after each round."""
     import fabric_fl as fl
 
     options = {
@@ -46,6 +48,7 @@ def with_own_code(run: Run, finish: Finish) -> list[Weights]:
 def _train_task(
     run: Run, finish: Finish, model: Any, fields: Mapping[str, Any], options: Mapping[str, Any]
 ) -> list[Weights]:
+    """Create and train a benchmark run's task on a local network, and return the weights of each committed model."""
     import fabric_fl as fl
     from fabric_fl.learning import TrainingError
 
@@ -66,6 +69,7 @@ def _train_task(
 
 
 def with_tff(run: Run, finish: Finish) -> list[Weights]:
+    """Train a benchmark run with FedAvg in TensorFlow Federated, and return the weights after each round."""
     import tensorflow as tf
     import tensorflow_federated as tff
 
@@ -75,6 +79,7 @@ def with_tff(run: Run, finish: Finish) -> list[Weights]:
     held_out = [slices(tuple(part)).batch(1024) for part in held_out.values()]
 
     def model_fn() -> Any:
+        """Return the benchmark's Keras network as a new TensorFlow Federated model."""
         loss, accuracy = tf.keras.losses.SparseCategoricalCrossentropy(), tf.keras.metrics.SparseCategoricalAccuracy()
         return tff.learning.models.from_keras_model(data.network(), loss, held_out[0].element_spec, metrics=[accuracy])
 
@@ -95,13 +100,14 @@ def with_tff(run: Run, finish: Finish) -> list[Weights]:
 
 
 def with_flower(run: Run, finish: Finish) -> list[Weights]:
+    """Train a benchmark run with FedAvg in Flower's simulation, and return the weights after each round."""
     from bench.fashion.flower_app import simulate
 
     return simulate(run, finish)
 
 
 def pooled(run: Run, finish: Finish) -> list[Weights]:
-    """Train on all images in one place, for an epoch in each round."""
+    """Train with Keras on all organisations' images together, and return the weights after each epoch."""
     import tensorflow as tf
 
     training, held_out = (
@@ -115,6 +121,7 @@ def pooled(run: Run, finish: Finish) -> list[Weights]:
 
 
 def only_steps(run: Run, finish: Finish) -> list[Weights]:
+    """Time a benchmark run's SGD steps without any framework, report the seconds to `finish`, and return no models."""
     finish(seconds=round(bare_steps.seconds(run), 1))
     return []
 
@@ -141,10 +148,12 @@ def accuracies(run: Run, models: list[Weights]) -> list[float]:
 
 
 def main() -> None:
+    """Train the benchmark run in the variable FASHION_RUN, and print its results as two lines of JSON."""
     answers = os.fdopen(os.dup(sys.stdout.fileno()), "w")
     os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # The frameworks print, too.
 
     def answer(**values: Any) -> None:
+        """Print the keyword arguments as one line of JSON, for the parent process."""
         print(json.dumps(values), file=answers, flush=True)
 
     run = Run.from_environment()

@@ -40,12 +40,12 @@ def can_confine_to_loopback() -> bool:
 
 
 def measure(run: Run, flower_python: str | None, checkout: Path | None) -> dict[str, Any]:
-    """Return a run's seconds and processor seconds up to its last model, its peak memory, and its accuracies.
+    """Do a benchmark run in a child process; return its elapsed and CPU seconds, peak memory and accuracies.
 
     Args:
-        run: What to measure.
-        flower_python: The Python of Flower's environment.
-        checkout: The checkout whose fabric-fl an earlier run uses.
+        run: The settings of the run. It is timed until it has its last model.
+        flower_python: Path of a Python interpreter that has Flower installed.
+        checkout: The checkout of an earlier version of fabric-fl, for a run with `is_earlier`.
     """
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1)  # A network's daemons then stay among our descendants.
     with tempfile.TemporaryDirectory(prefix="fashion-") as temporary, tempfile.TemporaryFile("w+") as log:
@@ -75,6 +75,7 @@ def measure(run: Run, flower_python: str | None, checkout: Path | None) -> dict[
 
 
 def _follow(answers: IO[str]) -> dict[str, Any]:
+    """Measure time and peak memory until the child process first reports; return them with its two JSON reports."""
     began, own, busy, memory = time.monotonic(), _processor_seconds(), _busy_seconds(), 0
     while not select.select([answers], [], [], _SAMPLE_S)[0]:
         memory = max(memory, usage.current_memory(*_descendants()))
@@ -89,21 +90,23 @@ def _follow(answers: IO[str]) -> dict[str, Any]:
 
 
 def _descendants() -> set[int]:
+    """Return the IDs of all processes that descend from this one."""
     return usage.family(os.getpid()).keys() - {os.getpid()}
 
 
 def _processor_seconds() -> float:
+    """Return the CPU seconds that this process's descendants have used."""
     return usage.processor_seconds(os.getpid()) - time.process_time()
 
 
 def _busy_seconds() -> float:
-    """Return the processor time of all processes of this computer."""
+    """Return the CPU seconds that all processes of this computer have used since it was started."""
     user, nice, system = map(int, Path("/proc/stat").read_text().split()[1:4])
     return (user + nice + system) / os.sysconf("SC_CLK_TCK")
 
 
 def _end(child: subprocess.Popen[str]) -> None:
-    """Give the child time to close its network, and kill what it leaves, such as TFF's executor."""
+    """Wait up to 15 seconds for the child process to exit, then kill all remaining descendants of this process."""
     with suppress(subprocess.TimeoutExpired):
         child.wait(_GRACE_S)
     for pid in _descendants():

@@ -17,6 +17,7 @@ _FRAMEWORKS = {"fabric-fl": "fabric-fl", "tff": "TensorFlow\nFederated", "flower
 
 
 def draw_comparison(saved: Saved, file: Path) -> None:
+    """Save a picture of the accuracy by round, time and memory of fabric-fl, TensorFlow Federated and Flower."""
     figure = Figure((10, 3.2), layout="constrained")
     curves, times, memories = figure.subplots(1, 3, width_ratios=(3, 2, 2), gridspec_kw={"wspace": 0.1})
     runs = {label: pair[1] for name, label in _FRAMEWORKS.items() if (pair := summary.compared(saved).get(name))}
@@ -29,6 +30,7 @@ def draw_comparison(saved: Saved, file: Path) -> None:
 
 
 def draw_convergence(saved: Saved, file: Path) -> None:
+    """Save a picture of each federated algorithm's accuracy by round, with a panel for each split of the images."""
     figure = Figure((10, 3.8), layout="constrained")
     splits = {split: runs for split in summary.SPLIT_NAMES if (runs := summary.converged(saved, split))}
     for axes, (split, runs) in zip(figure.subplots(1, len(splits), squeeze=False)[0], splits.items(), strict=True):
@@ -42,6 +44,7 @@ def draw_convergence(saved: Saved, file: Path) -> None:
 
 
 def _draw_curves(axes: Any, accuracies: dict[str, list[float]]) -> None:
+    """Plot each labelled list of accuracies as a line over the rounds."""
     for (label, shares), colour, line in zip(accuracies.items(), _COLOURS, _LINES, strict=False):
         axes.plot(range(1, len(shares) + 1), shares, line, color=colour, label=label)
     axes.set_xlabel("round")
@@ -53,6 +56,7 @@ def _draw_curves(axes: Any, accuracies: dict[str, list[float]]) -> None:
 
 
 def _draw_bars(axes: Any, title: str, values: dict[str, float], form: str) -> None:
+    """Plot labelled values as a bar chart, with each value written above its bar."""
     axes.bar_label(axes.bar(list(values), list(values.values()), 0.6, color=_COLOURS), fmt=form, padding=2)
     axes.set(yticks=[], ylim=(0, 1.12 * max(values.values())))
     axes.set_title(title, loc="left")

@@ -35,17 +35,18 @@ the last five rounds. With all images in one place, the best five epochs in a ro
 
 
 def read(file: Path) -> Saved:
+    """Return the benchmark results saved in a JSON file, by the key of each run; empty if there is no file."""
     return json.loads(file.read_text()) if file.exists() else {}
 
 
 def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
-    """Add a run to the file, or replace it. Each run is one line."""
+    """Add a benchmark run's results to the JSON file, on one line, replacing any results with the same key."""
     lines = (f"{json.dumps(key)}: {json.dumps(each)}" for key, each in {**read(file), key: record}.items())
     file.write_text("{\n" + ",\n".join(lines) + "\n}\n")
 
 
 def blocks(saved: Saved) -> dict[str, str]:
-    """Return the generated text of each page, by its path."""
+    """Return the Markdown about the saved benchmark results for each page of the manual, by the page's path."""
     readme, measured, models = [], [], []
     if summary.has_comparison(saved):
         readme = [summary.headline(saved), f"![{_ALTERNATIVE}](docs/pictures/{_COMPARISON})"]
@@ -65,7 +66,10 @@ def blocks(saved: Saved) -> dict[str, str]:
 
 
 def write(file: Path) -> str:
-    """Draw the pictures and return all tables. Only the runs in `FILE` go into the manual."""
+    """Draw the pictures of the benchmark results in `file`, and return the results as Markdown tables.
+
+    The manual's pages are updated only if `file` is the repository's own results.json.
+    """
     from bench.fashion import pictures  # Not before the runs, whose memory would seem smaller if it were shared.
 
     saved, folder = read(file), ROOT / "docs" / "pictures" if file == FILE else file.parent

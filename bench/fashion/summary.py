@@ -23,23 +23,24 @@ _TIME_TARGETS = {"steps": 1.15, "tff": 0.4, "flower": 0.7}
 
 
 def compared(saved: Saved) -> dict[str, tuple[Run, Mapping[str, Any]]]:
-    """Return the saved runs of the comparison with the first seed, by name. Those of fabric-fl come first."""
+    """Return the saved runs that compare frameworks, by name: only those of the first seed, and fabric-fl's first."""
     runs = [run for run in COMPARISON if run.seed == SEEDS[0] and run.key in saved]
     return {run.name: (run, saved[run.key]) for run in sorted(runs, key=lambda run: "fabric-fl" not in run.label)}
 
 
 def has_comparison(saved: Saved) -> bool:
+    """Return whether benchmark results of both fabric-fl and TensorFlow Federated are saved."""
     return {"fabric-fl", "tff"} <= compared(saved).keys()
 
 
 def converged(saved: Saved, split: str) -> list[tuple[Run, list[float]]]:
-    """Return the saved algorithms on a split, each with its accuracy by round."""
+    """Return each federated algorithm's saved run on one split of the images, with its accuracy by round."""
     runs = [run for run in CONVERGENCE if run.program != "pooled" and run.split == split and run.key in saved]
     return [(run, saved[run.key]["accuracy"]) for run in runs]
 
 
 def pooled_accuracy(saved: Saved) -> float | None:
-    """Return the accuracy of training in one place at its best, which is before it overfits."""
+    """Return the best mean accuracy of five successive epochs of centralised training; None if no run is saved."""
     (run,) = (run for run in CONVERGENCE if run.program == "pooled")
     shares = saved.get(run.key, {}).get("accuracy")
     return (
@@ -50,12 +51,12 @@ def pooled_accuracy(saved: Saved) -> float | None:
 
 
 def has_convergence(saved: Saved) -> bool:
-    """Return whether training in one place and every algorithm on the first split are saved."""
+    """Return whether results are saved for centralised training and every algorithm on the Dirichlet split."""
     return all(run.key in saved for run in CONVERGENCE if run.split == "dirichlet")
 
 
 def headline(saved: Saved) -> str:
-    """Return the README's sentence."""
+    """Return the README's sentences that compare fabric-fl's accuracy and time with those of other frameworks."""
     runs = compared(saved)
     ours, rivals = runs["fabric-fl"][1], [runs[name] for name in ("tff", "flower") if name in runs]
     others = "; ".join(f"{run.label} reaches {_outcome(record)}" for run, record in rivals)
@@ -66,7 +67,10 @@ def headline(saved: Saved) -> str:
 
 
 def comparison(saved: Saved, *, for_users: bool) -> str:
-    """Return the table of frameworks. Developers also get the limit, the earlier version and processor times."""
+    """Return a Markdown table of each framework's accuracy, time and memory on Fashion-MNIST.
+
+    Unless `for_users` is set, the table also has CPU times, the bare SGD steps and fabric-fl's earlier version.
+    """
     rows = [
         (
             run.label,
@@ -82,6 +86,7 @@ def comparison(saved: Saved, *, for_users: bool) -> str:
 
 
 def over_seeds(saved: Saved) -> str:
+    """Return a sentence with the mean accuracy over all seeds of fabric-fl and of TFF; "" if a run is missing."""
     keys = [[run.key for run in COMPARISON if run.name == name] for name in ("fabric-fl", "tff")]
     if not all(key in saved for own in keys for key in own):
         return ""
@@ -93,7 +98,7 @@ def over_seeds(saved: Saved) -> str:
 
 
 def targets(saved: Saved) -> str:
-    """Return the table of targets for fabric-fl with scores."""
+    """Return a Markdown table of fabric-fl's time and memory relative to the baselines, each with its target."""
     runs = compared(saved)
     if "fabric-fl" not in runs:
         return ""
@@ -109,7 +114,7 @@ def targets(saved: Saved) -> str:
 
 
 def convergence(saved: Saved) -> str:
-    """Return the table of algorithms."""
+    """Return a Markdown table of each federated algorithm's final accuracy on each split of the images."""
     cells: dict[str, dict[str, str]] = {}
     for split in SPLIT_NAMES:
         for run, shares in converged(saved, split):
@@ -121,7 +126,7 @@ def convergence(saved: Saved) -> str:
 
 
 def best_settings(saved: Saved) -> str:
-    """Return a sentence with the fields of the best algorithm on the first split."""
+    """Return advice for the manual: the most accurate algorithm on the Dirichlet split, and its task settings."""
     finished = [(run, shares) for run, shares in converged(saved, "dirichlet") if not _has_diverged(saved[run.key])]
     run, _ = max(finished, key=lambda each: fmean(each[1][-_LAST:]))
     given = run.fields | {"training": run.fields["training"] | {"batch_size": BATCH_SIZE}}
@@ -134,13 +139,16 @@ def best_settings(saved: Saved) -> str:
 
 
 def _has_diverged(record: Mapping[str, Any]) -> bool:
+    """Return whether a saved benchmark run has fewer models than planned rounds, because training diverged."""
     return len(record["accuracy"]) < record["settings"]["rounds"]
 
 
 def _outcome(record: Mapping[str, Any]) -> str:
+    """Return a benchmark run's final accuracy and duration as text, such as "85.0% in 120 s"."""
     return f"{record['accuracy'][-1]:.1%} in {record['seconds']:.0f} s"
 
 
 def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Format headings and rows as a Markdown table, with all columns but the first aligned on the right."""
     lines = [f"| {' | '.join(cells)} |" for cells in (headings, *rows)]
     return "\n".join([lines[0], "|---|" + "--:|" * (len(headings) - 1), *lines[1:]])

@@ -90,8 +90,8 @@ class SketchedMovements:
     def _difference(self, loss: Loss, direction: Float32) -> float:
         """Return the loss's slope along a direction, from a central difference.
 
-        The step is small because a residual that is projected back from a sketch of k numbers is about sqrt(weights /
-        k) times as long as the update that it stands for.
+        The step is small because a residual, once it is projected back from a sketch of k numbers to all weights, is
+        about sqrt(weights / k) times as long as the update that it stands for.
         """
         length = float(np.sqrt(np.einsum("i,i", direction, direction, dtype=np.float64)))
         if not length:

@@ -121,8 +121,7 @@ def owners_found(losses: np.ndarray) -> float:
     """Return how often a record's loss is lower under its owner's models than another member's; a tie counts half.
 
     Args:
-        losses: The total loss of `known_records` under the local models estimated for each member, `[members,
-            records]`.
+        losses: The total loss of `known_records` under each member's estimated local models, `[members, records]`.
     """
     members = len(losses)
     by_owner = losses.reshape(members, members, -1)  # [supposed member, owner, record]

@@ -261,9 +261,9 @@ def test_an_interrupted_up_is_completed_by_the_next(tmp_path):
     command = [sys.executable, "-c", program.format(repr(consortium.to_json())), str(home)]
     try:
         for sign in ("fabric/ca-org2/ca-cert.pem", "fabric/genesis.block", "fabric/fl.tgz"):
-            interrupted = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            deadline = time.monotonic() + 60
-            while not (home / sign).exists() and time.monotonic() < deadline:
+            interrupted = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+            deadline = time.monotonic() + 300  # for a busy machine
+            while not (home / sign).exists() and interrupted.poll() is None and time.monotonic() < deadline:
                 time.sleep(0.01)
             interrupted.kill()
             interrupted.wait()

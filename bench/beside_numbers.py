@@ -1,6 +1,6 @@
 """Extract the statistics from fabric-fl's analysis results and journal tables, to compare them with R's.
 
-They get the names that `beside_r.R` uses.
+The statistics get the names that `beside_r.R` uses.
 """
 
 from __future__ import annotations

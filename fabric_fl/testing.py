@@ -35,8 +35,8 @@ class Network(testing.Network):
         directory: The network's folder; None for a temporary one that is removed at the end.
         chaincode: The chaincode's name.
         command: The command that starts one organisation's chaincode process. Files that it names are also looked up in
-            the current directory. With None, devnet runs fabric-fl's contract in its own process, which is about half
-            as expensive.
+            the current directory. With None, fabric-fl's contract runs inside the devnet process, at about half
+            the cost.
         environment: Extra environment variables of each chaincode process.
         settings: Changes to devnet's configuration, such as ``endorsement="any"`` or ``execution="once"``.
         time_limit: Seconds until everything must be ready.

@@ -60,8 +60,8 @@ class _State:
 class Scaffold:
     """An organisation's SCAFFOLD correction (its control variate minus the global one) in one task.
 
-    A task without `training.v` uses the original formula, which takes the organisation's update before clipping and its
-    own number of training steps.
+    A task without `training.v` uses the formula of earlier fabric-fl versions, which takes the organisation's update
+    before clipping and its own number of training steps.
     """
 
     def __init__(self, context: JobContext) -> None:

@@ -1,6 +1,6 @@
 """Translate loss, optimizer and metric objects of Keras, TensorFlow Federated and PyTorch into a task's settings.
 
-Each object is compared with the one that trainers will build from these. If they differ, the object is rejected.
+Each object is compared with the one that trainers will build from those settings, and is rejected if they differ.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Check that a model, loss and optimizer rebuilt from a task's settings train exactly like the user's originals.
+"""Check that a model, loss and optimizer rebuilt from a task take the same training steps as the user's originals.
 
 No feature is named here. Whatever changes a training step shows as weights that differ. The steps are repeated with
 enlarged weights and gradients, at which limits and clipping act. What acts only later, such as a schedule, is not seen.

@@ -1,4 +1,4 @@
-"""List the model updates that a task's rounds rejected, with whose they were and why, as messages for the user."""
+"""Write messages that tell the user whose model updates a task's rounds rejected, and why."""
 
 from __future__ import annotations
 

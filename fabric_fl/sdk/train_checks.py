@@ -1,4 +1,4 @@
-"""Validate the arguments of `Participant.train` and `LocalNetwork.train`."""
+"""Two checks of the arguments of `train`: that `stop` is an event, and that DataFrames agree in column order."""
 
 from __future__ import annotations
 

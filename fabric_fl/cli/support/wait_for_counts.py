@@ -1,6 +1,6 @@
 """`fabric-fl task create --wait`: wait until all organisations have counted their records, and show who has not.
 
-It also shows the command that each of those must run.
+It also shows the command that each missing organisation must run.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Keep a validator from approving a new model whose held-out loss is far above the previous model's.
 
-The limit is `worst` times the loss of the round's base model.
-
-The validator votes to repeat the round instead. After three such rounds in a row it asks to cancel the task, because
-another attempt is unlikely to help. The last committed model remains the newest.
+If the loss exceeds `worst` times that of the round's base model, the validator votes to repeat the round. After three
+such rounds in a row it asks to cancel the task, because another attempt is unlikely to help. The last committed model
+remains the newest.
 """
 
 from __future__ import annotations

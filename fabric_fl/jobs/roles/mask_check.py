@@ -1,6 +1,6 @@
 """Test secure aggregation within a group: all members mask zeros, and if the sum is not zero, find who is wrong.
 
-The pairwise secrets that they publish for the test show who it is.
+To find the faulty member, all members then publish the pairwise secrets that they used in the test.
 """
 
 from __future__ import annotations

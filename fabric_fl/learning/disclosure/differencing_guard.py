@@ -1,4 +1,4 @@
-"""Prevent differencing attacks: make any two analyses differ in at least ten of a site's patients, or in none.
+"""Prevent differencing attacks: make two analyses of one population differ in at least ten local patients, or none.
 
 Otherwise, subtracting their totals would reveal the few patients in whom they differ. The rule holds for who is
 analysed, and for each column that both have read. Masked training counts as an analysis.

@@ -138,7 +138,7 @@ class AnalysisHistory:
             is_running: Returns whether the task with this ID has not ended.
 
         Returns:
-            The IDs of the stored analyses that included the patient, the newest first.
+            The task IDs of the stored analyses that included the patient, the newest first.
 
         Raises:
             DataError: A running analysis has the patient, and keeps its people until it ends (FL-DATA-RUNNING).

@@ -125,7 +125,8 @@ class Patients:
     def shares_properties(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
         """Return whether a new and an earlier analysis read enough of the same data for their records to be compared.
 
-        They do if both analyses have patient numbers, or share more than one incidental column such as `sex`.
+        They do if both analyses have patient numbers, or share a column. A single shared column does not count if
+        it has few distinct values (such as `sex`), is not the outcome, and both analyses also read other columns.
         """
         if read.has_patient_numbers and earlier.read.has_patient_numbers:
             return True

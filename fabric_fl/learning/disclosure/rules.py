@@ -1,6 +1,7 @@
-"""An organisation's privacy limits for analyses: the smallest group size, and the most patients that are unique.
+"""An organisation's own privacy rules for analyses, such as the smallest group size that it accepts.
 
-They also say whether copies of its tables are kept.
+The rules also limit how many patients may have a unique combination of values, and say whether copies of the
+organisation's tables are kept.
 """
 
 from __future__ import annotations

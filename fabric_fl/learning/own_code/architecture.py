@@ -1,4 +1,4 @@
-"""The JSON description of a user-trained model's weights, which says which are frozen, tied or kept local."""
+"""Describe in JSON which weights are frozen, tied or kept local in a model that users train with their own code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The framework-independent interface for reading and replacing a user's model weights, and choosing those sent."""
+"""`Weights`: read and replace the weights of a user's model in any library, and select the ones to send."""
 
 from __future__ import annotations
 

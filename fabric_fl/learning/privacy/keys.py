@@ -1,6 +1,7 @@
-"""Create and load an organisation's secret keys, for hashing its records and for the digests of its data sets.
+"""Create and load an organisation's two secret keys.
 
-One key is for statistics of its records, and one for the digests that it declares.
+One key is for hashing its records and for the random rounding of its statistics. The other is for the digests of the
+data sets that it declares on the ledger.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The local training loop of TensorFlow Federated (TFF), which the caller traces into a TensorFlow graph.
 
 Model, optimizer and order of operations are those of `tff.learning.templates.build_model_delta_client_work`, so that
-the same TensorFlow gives the same bits. Unlike TFF, and like Keras, it applies the constraints of weights.
+both give bit-identical updates on the same build of TensorFlow. Unlike TFF, and like Keras, this loop applies the
+constraints of weights.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ _DIVIDE_BY_A_ROOT = frozenset({"adagrad"})
 
 
 class Batches(NamedTuple):
-    """Which examples make up each batch: those from `starts` to `ends` of `order`, int64 all.
+    """The example indices of all batches, as three int64 arrays. Batch i is `order[starts[i]:ends[i]]`.
 
     Attributes:
         order: Indices of examples, batch after batch `[m]`.
@@ -76,7 +77,9 @@ class Reader:
 
 
 class ClientUpdate:
-    """The training loop over one Keras model; made where its graph is built, called while it is.
+    """The local training loop of one Keras model, which returns the model's update.
+
+    Trainers create the loop once, and call it inside a function that TensorFlow traces into a graph.
 
     Args:
         keras_model: The model, whose variables the loop changes.
@@ -134,7 +137,8 @@ class ClientUpdate:
             batches: The batches' indices, as tensors.
             drawn: The state that each of the model's random generators starts from, int64 `[g, 3]`; not read if it has
                 none.
-            options: The optimizer's hyper-parameters, as tensors: constants would be folded, which rounds otherwise.
+            options: The optimizer's hyper-parameters, as tensors. If they were constants, TensorFlow would
+                precompute expressions with them, and the result would be rounded differently.
         """
         tf = tensorflow()
         for variable, array in zip(self.variables, initial, strict=True):

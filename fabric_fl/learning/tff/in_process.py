@@ -1,7 +1,7 @@
 """Run TensorFlow Federated's local training loop in the current process, compiled once by TensorFlow.
 
-That is another build than the one within TFF's executor (which uses fused multiply-add), so that `tanh`, `exp`, `log`
-and `rsqrt` differ from its own in the last bits.
+This process imports a different build of TensorFlow from the one in TFF's executor (which uses fused multiply-add).
+So the results of `tanh`, `exp`, `log` and `rsqrt` differ from the executor's in the last bits.
 """
 
 from __future__ import annotations

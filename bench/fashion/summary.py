@@ -114,7 +114,7 @@ def targets(saved: Saved) -> str:
 
 
 def convergence(saved: Saved) -> str:
-    """Return a Markdown table of each federated algorithm's final accuracy on each split of the images."""
+    """Return a Markdown table of each algorithm's mean accuracy in its last five rounds, on each split of images."""
     cells: dict[str, dict[str, str]] = {}
     for split in SPLIT_NAMES:
         for run, shares in converged(saved, split):

@@ -2,8 +2,8 @@
 
 The script that does so is `static/recompute.js`.
 
-It describes the layout of the totals, such as the names and scales of columns, and includes the published table for
-comparison. The browser computes every result in it again.
+The metadata describes the layout of the totals, such as the names and scales of columns, and includes the published
+table for comparison. The browser computes every result in that table again.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Re-export the functions that create, replace and watch tasks, which any organisation can call.
+"""Re-export the functions that create, replace and watch tasks.
 
 They keep no state, so any organisation can act as coordinator.
 

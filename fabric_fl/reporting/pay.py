@@ -44,8 +44,8 @@ class RoundPay:
         marks: Each other scorer's score for the organisation's update; empty if the update is not in the model.
         mark: The single score that the scoring rule derived from `marks`.
         average: Under the scoring rule `standing`, the round's gain divided by the number of updates or masked groups.
-        apart: Under `standing`, the difference between the middle scores in `marks`. If the round had no gain, the
-            absolute value of their median is added.
+        apart: Under `standing`, the difference between the two middle scores in `marks`, or for an odd number between
+            the median's two neighbours. If the round had no gain, the absolute value of the (upper) median is added.
         before: Under `standing`, the organisation's cumulative scores when the round began; None if it was not scored.
         standing: Under `standing`, the organisation's cumulative scores after the round.
         grades: The grade of each organisation in the model; members of a masked group have that of the group. Under

@@ -1,4 +1,4 @@
-"""Store the tables that people add to the workspace: streamed to disk, and deleted when no longer needed.
+"""Stream the tables that people add to the workspace to disk, and keep each until a caller deletes it.
 
 A table is stored unchanged, under a random ID. The name that its owner gave it is only text, never a path.
 """

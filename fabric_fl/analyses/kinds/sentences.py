@@ -109,8 +109,8 @@ class Scale:
     def of_risks(cls, risks: Sequence[float], difference: Estimate | None = None, *, is_shown: bool = False) -> Self:
         """Return the scale for wording risks as "n in 100" or "n in 1,000", with the smallest suitable denominator.
 
-        A denominator is suitable if each non-zero risk is at least 5 in it, and no end of an interval that excludes 0
-        is rounded to 0.
+        A denominator is suitable if each non-zero risk is worded with an n of at least 5, and no end of an interval
+        that excludes 0 is rounded to 0.
 
         Args:
             risks: The risks that are shown together.

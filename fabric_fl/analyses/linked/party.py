@@ -444,7 +444,7 @@ class Party:
                 authors = others(i, j)
 
                 def crossed(i: int = i, j: int = j, curve: Parts = curve) -> UInt64:
-                    """Return the cross terms of the shares `i` and `j` in the product of predictors and weights."""
+                    """Return the cross terms of shares `i` and `j` in each person's predictors times IRLS weight."""
                     return held_share(inputs, i) * held_share(curve, j) + held_share(inputs, j) * held_share(curve, i)
 
                 exchange.share("wx", (authors[0], authors[1]), (width, self._people), crossed, weighed)

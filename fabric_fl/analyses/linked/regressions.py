@@ -1,4 +1,4 @@
-"""Fit a vertical federated logistic regression by BFGS, and check that its revealed sums single nobody out.
+"""Fit a vertical federated logistic regression by BFGS, and define the limits on what its sums may disclose.
 
 The sums are integers, and all further arithmetic is elementwise float64 in a fixed order. So all parties get
 bit-identical results.

@@ -1,4 +1,4 @@
-"""Read a vertical federated regression's design from its task on the ledger, and list the arrays each party sends."""
+"""Read a vertical federated regression's design from its task, and list the arrays in each party's update."""
 
 from __future__ import annotations
 

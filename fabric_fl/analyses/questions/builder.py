@@ -62,7 +62,7 @@ class CandidateColumn:
         line: Preview of how the column was read.
         label: Name of the column in the question and the result.
         is_used: Whether the question uses it.
-        is_fixed: Whether the kind of question decides if the column is used, so that the analyst cannot.
+        is_fixed: Whether it is the outcome, the column asked about or the time, which the analyst cannot leave out.
         units: The units among which the analyst can choose; none if the table names the unit.
     """
 

@@ -202,7 +202,7 @@ def baseline(study: SharedRegression, fit: Fit) -> Float64:
     }
 
     def value(factor: Factor) -> float:
-        """Return a factor's scaled value for a person with 0 in every number and every reference level."""
+        """Return a factor's scaled value for a person whose numbers are all 0 and who has every reference level."""
         if factor.kind == "number":
             return -factor.center / factor.scale
         return float(factor.kind == "level" and level_name(factor.column, factor.level) == against[factor.column.name])

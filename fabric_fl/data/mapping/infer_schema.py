@@ -163,7 +163,8 @@ def draft_schema(
         kinds: By header, one of `KINDS` that overrides the column's inferred kind.
 
     Raises:
-        TableError: The data is not a table, or the column `target` is absent or cannot be predicted.
+        TableError: The data is not a table, has too many columns or none to predict from, or the column `target` is
+            absent or cannot be predicted.
     """
     options = options or ReadingOptions()
     sheet = _profile_table(data, options, target=target)
@@ -561,7 +562,10 @@ def _outer_range(numbers: Numbers) -> tuple[str, str]:
     """Return a range that holds the numbers with a margin. A few extreme outliers are taken for mistakes."""
 
     def outwards(share: float, end: Decimal) -> str:
-        """Return the magnitude of one end of a column's range, rounded up to 1, 2 or 5 times a power of ten."""
+        """Return 1.5 times the magnitude of a range's `end`, rounded up to 1, 2 or 5 times a power of ten.
+
+        The quantile at `share` replaces an end whose magnitude is more than five times that of the quantile.
+        """
         usual = _quantile(numbers, share)
         value = abs(end if abs(end) <= 5 * abs(usual) else usual) * 3 / 2
         steps = (Decimal(digit).scaleb(value.adjusted()) for digit in (1, 2, 5, 10))

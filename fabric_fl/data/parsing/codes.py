@@ -1,4 +1,4 @@
-"""Count the records and median follow-up for each code of an outcome, to help a user say which code means yes."""
+"""Find the count and the median follow-up of each code of an outcome, to help a user say which code means yes."""
 
 from __future__ import annotations
 

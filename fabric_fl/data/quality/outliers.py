@@ -95,7 +95,7 @@ def unit_question(column: Number, values: Integers) -> Question | None:
         return Question.of(f"{column.name}:{UNIT}", text, assumed="same")
 
     def distance(unit: str) -> float:
-        """Return how far the column's typical value would be from its usual one in this unit, on a log scale."""
+        """Return how far the typical value, if converted from `unit`, is from the usual one, on a log scale."""
         zero, factor = known[unit]
         return abs(math.log(max(float((Fraction(own) - zero) * factor), 1e-9) / max(usual, 1e-9)))
 

@@ -1,4 +1,4 @@
-"""`/devices`: list the organisation's training devices, with their state, last contact and share of the data."""
+"""`/devices`: list the organisation's devices: their state, last contact and share of the last round's examples."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def _devices_page(registered: Devices, now: float) -> DevicesPage:
 
 
 def _device_row(device: Device, now: float) -> ShownDevice:
-    """Return a device's row for the list: its state (ready, silent or problem), last contact and share of the data."""
+    """Return a device's row: its state (ready, silent or problem), last contact and share of the last round."""
     state = "silent" if device.silent(now) else "problem" if device.problem else "ready"
     remedy = REMEDIES.get(device.problem or "", "")
     called = ago(device.seen, now)

@@ -87,7 +87,7 @@ class Checks:
         task: The task's ID.
         rounds: The rounds, the newest first, including those that made no model.
         committed: The numbers of the rounds that made a model, in order.
-        checkers: Each organisation that was a validator in one of the rounds, or recomputed one.
+        checkers: Each organisation that was a validator in a round that made a model, or recomputed such a round.
         older: The value of `before` for the earlier rounds; None if there are none.
     """
 

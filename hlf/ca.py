@@ -125,7 +125,7 @@ class CAClient:
         return SigningIdentity(Identity(self.msp_id, enrolled.cert), key)
 
     def reenroll(self, identity: SigningIdentity, *, attributes: Iterable[str] | None = None) -> SigningIdentity:
-        """Get a new certificate for a new key, while the present certificate is valid.
+        """Renew an identity whose certificate is still valid, and return it with a new key and certificate.
 
         Raises:
             CAError: The CA refused.

@@ -96,7 +96,9 @@ def write_participant_file(
     store: str = "blobs",
     spent: str = "",
 ) -> None:
-    """Write participant.json, the SDK's settings beside the connection profile. Paths are relative to the file.
+    """Write participant.json, the file beside an organisation's connection profile that holds fabric-fl's settings.
+
+    Paths in the file are relative to its folder. A blob store keeps models and updates off the ledger.
 
     Args:
         folder: The organisation's folder.

@@ -90,7 +90,7 @@ class Identity:
 
     @cached_property
     def public_key(self) -> signing.PublicKey:
-        """The certificate's key.
+        """The public key in the identity's certificate.
 
         Raises:
             InvalidIdentity: The key is unreadable, or neither ECDSA nor Ed25519.
@@ -283,7 +283,7 @@ class SigningIdentity:
 
 
 def _identities_in_folder(directory: Path, msp_id: str) -> Iterator[Identity]:
-    """Yield the identities in a folder in file name order, with expired certificates last."""
+    """Yield an identity for each ECDSA certificate file in a folder, by file name, with expired certificates last."""
     certificates = []
     for file in _sorted_files_in_folder(directory):
         identity = Identity(msp_id, read_pem(file))

@@ -85,6 +85,9 @@ class MovedModules:
 
 
 def install(moved: Mapping[str, str]) -> None:
-    """Install the import hook for these moved modules, unless it is already installed."""
+    """Install an import hook that keeps the old paths of renamed modules importable, unless it is already installed.
+
+    `moved` maps each old module path to its new path.
+    """
     if not any(isinstance(finder, MovedModules) and finder.moved == moved for finder in sys.meta_path):
         sys.meta_path.insert(0, MovedModules(moved))

@@ -47,9 +47,10 @@ def write_msp_dir(
 
 
 def write_private(path: Path, content: bytes) -> None:
-    """Write a file that only its owner can read, from the moment it is created.
+    """Write a file that only its owner can read, from the moment it is created. An existing file is replaced.
 
-    An existing directory keeps its permissions: an operator may have opened it to a web server that serves blobs.
+    A missing parent directory is created for the owner only. An existing one keeps its permissions, because an operator
+    may have given a web server access to it, to serve models and updates.
     """
     make_private(path.parent)
     path.unlink(missing_ok=True)

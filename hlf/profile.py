@@ -118,12 +118,12 @@ class ParticipantFile:
         return {msp_id: url for msp_id, url in self.stores.items() if msp_id != self.msp_id}
 
     def place_of(self, msp_id: str) -> str:
-        """Return the location of an organisation's blob store: `store` for this one, else its entry in `stores`."""
+        """Return the URL or folder of an organisation's blob store, which keeps models and updates off the ledger."""
         return self.store if msp_id == self.msp_id else self.stores[msp_id]
 
     @property
     def devices(self) -> Path:
-        """The path of the folder in which the organisation's devices are registered."""
+        """The path of the folder that lists the organisation's registered devices for cross-device training."""
         return self.private.parent / "devices"
 
     @classmethod
@@ -399,7 +399,7 @@ def _own_entries(
 ) -> tuple[_Named, ...]:
     """Return the peers or CAs that a connection profile lists for the client's own organisation.
 
-    Those that are missing or invalid are logged and added to `unreadable`.
+    If a name has no valid entry in the profile, a warning is logged and the error is stored in `unreadable`.
     """
     for name in names:
         if name not in known:
@@ -499,5 +499,8 @@ def _resolve_relative_to_file(file: Path, path: str) -> Path:
 
 
 def _resolve_store_location(file: Path, location: str) -> str:
-    """Return a blob store's URL unchanged, or its folder as an absolute path, resolved from the file's folder."""
+    """Return the location of a blob store, in which an organisation keeps models and updates off the ledger.
+
+    A URL is returned unchanged. A folder is made absolute, relative to the folder of the settings file `file`.
+    """
     return location if "://" in location else str(_resolve_relative_to_file(file, location))

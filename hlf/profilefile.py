@@ -85,7 +85,7 @@ class Section:
         return Section(self.file, f"{self.place}.{key}".lstrip("."), self._require_value_of_type(key, dict))
 
     def optional_section(self, key: str) -> Section:
-        """Return a nested object, which is empty if the key is absent."""
+        """Return the nested object under a key as a `Section`, which is empty if the key is absent."""
         return self.section(key) if self.has(key) else Section(self.file, f"{self.place}.{key}".lstrip("."), {})
 
     def sections(self, key: str) -> dict[str, Section]:

@@ -41,7 +41,10 @@ def fabric_devnet() -> Iterator[Callable[..., Network]]:
 
 @contextmanager
 def shared_networks(kind: type[N]) -> Iterator[Callable[..., N]]:
-    """Yield a factory of networks of this class. Equal arguments share a network, and all stop with the context."""
+    """Yield a function that starts a test network of class `kind` from keyword arguments, and returns it.
+
+    Calls with equal arguments return the same network. All networks are stopped when the context exits.
+    """
     networks: dict[str, N] = {}
     with ExitStack() as stack:
         stack.enter_context(sigterm_interrupts())

@@ -137,11 +137,11 @@ class Network:
         return self.directory / name
 
     def gateway(self, name: str = "org1") -> AbstractContextManager[Gateway]:
-        """Connect as an organisation's client to its own gateway."""
+        """Return a context manager that opens a `Gateway` to an organisation's peer, as that organisation's client."""
         return connect(self.organization(name))
 
     def pid(self, name: str) -> int:
-        """Return the id of a running process."""
+        """Return the PID of the test network's running process with this name, such as ``devnet``."""
         return self._processes[name].pid
 
     def log(self, name: str) -> Path:
@@ -149,7 +149,9 @@ class Network:
         return self.directory / "logs" / f"{name}.log"
 
     def start(self, name: str) -> None:
-        """Start a stopped process. Devnet is serving when this returns, and a chaincode is soon after.
+        """Start one of the test network's stopped processes, which is devnet or a chaincode server.
+
+        For devnet, this waits until it serves clients. For a chaincode server, it returns without waiting.
 
         Raises:
             NetworkError: The process is already running, or devnet did not become ready.
@@ -178,7 +180,7 @@ class Network:
         return request_fault(port, name, **arguments)
 
     def kill(self, name: str, number: int = signal.SIGKILL) -> None:
-        """Send a process a signal, by default SIGKILL, and wait until it has exited."""
+        """Send a signal, by default SIGKILL, to the test network's named process, and wait until it has exited."""
         process = self._processes.pop(name)
         process.send_signal(number)
         child_process.end(process, _STOP_SECONDS)
@@ -189,10 +191,10 @@ class Network:
         self.start(name)
 
     def wait_until_ready(self) -> None:
-        """Wait until every endorsing organisation's own peer can execute the chaincode.
+        """Wait until the peer of every endorsing organisation in the test network can execute the chaincode.
 
         Raises:
-            NetworkError: A process ended, or time is up.
+            NetworkError: One of the network's processes exited, or the time limit passed.
         """
         for name, msp_id in self._endorsing.items():
             server = self.config.chaincodes[0].servers[msp_id]
@@ -221,7 +223,7 @@ class Network:
         self.close()
 
     def close(self) -> None:
-        """Stop all processes, with SIGTERM and then SIGKILL, and remove the directory if it is temporary."""
+        """Stop the test network's processes with SIGTERM, or SIGKILL if needed, and delete its folder if temporary."""
         processes = dict(self._processes)
         self._processes.clear()
         for process in processes.values():
@@ -259,13 +261,18 @@ def msp_ids(organizations: int) -> tuple[str, ...]:
 
 
 def _absolute_if_local_file(argument: str, directory: Path) -> str:
-    """Make an argument absolute if it names a file in the current directory that is not in `directory`."""
+    """Return a command-line argument in a form that still finds its file when the command runs in `directory`.
+
+    A relative path is made absolute if the file exists in the current directory but not in `directory`. Any other
+    argument is returned unchanged.
+    """
     here = Path(argument)
     is_ours = not here.is_absolute() and here.is_file() and not (directory / argument).exists()
     return str(here.resolve()) if is_ours else argument
 
 
 def _majority_endorsement_policy(msp_ids: Collection[str]) -> str:
+    """Return the text of a signature policy that requires peers of more than half of these organisations."""
     peers = ", ".join(f"'{msp_id}.peer'" for msp_id in msp_ids)
     return f"OutOf({len(msp_ids) // 2 + 1}, {peers})"
 

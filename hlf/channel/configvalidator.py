@@ -88,10 +88,11 @@ def check_update(current: ChannelConfig, block: common_pb2.Block, signatures: Si
 def apply_update(
     current: ChannelConfig, signed: configtx_pb2.ConfigUpdateEnvelope, signatures: SignatureCache
 ) -> configtx_pb2.Config:
-    """Apply a signed update to the current configuration, and return the new configuration.
+    """Apply a signed update to a channel's current configuration, and return the new configuration.
 
     Raises:
-        ConfigUpdateRefused: A required signature is missing, or the update is for another channel or version.
+        ConfigUpdateRefused: A required signature is missing, the update is for another channel, or it expects other
+            versions of the configuration's elements than the current ones.
         MalformedMessage: Part of the update cannot be parsed.
     """
     update = unmarshal(configtx_pb2.ConfigUpdate, signed.config_update)

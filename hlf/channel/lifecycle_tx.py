@@ -45,12 +45,15 @@ GetState = Callable[[str], bytes | None]
 
 
 def metadata_key(table: str, name: str) -> str:
-    """Return the `_lifecycle` state key that holds the type and field names of a stored structure."""
+    """Return the `_lifecycle` state key with the type and field names of a record, such as a chaincode definition.
+
+    Fabric stores such a record under this metadata key and one further key per field.
+    """
     return f"{table}/metadata/{name}"
 
 
 def field_key(table: str, name: str, field: str) -> str:
-    """Return the `_lifecycle` state key that holds one field of a stored structure."""
+    """Return the `_lifecycle` state key that holds one field of a record, such as a chaincode definition."""
     return f"{table}/fields/{name}/{field}"
 
 
@@ -81,13 +84,15 @@ def policy_reference(path: str) -> bytes:
 def state_entries(
     table: str, name: str, datatype: str, fields: Mapping[str, int | str | bytes], get_state: GetState | None = None
 ) -> list[tuple[str, bytes]]:
-    """Return the `_lifecycle` keys and values that store a structure, omitting those that are already up to date.
+    """Return the (key, value) pairs to write to the `_lifecycle` state for a record, such as a chaincode definition.
+
+    Keys that already have the right value are omitted.
 
     Args:
-        table: ``namespaces`` or ``chaincode-sources``.
-        name: The structure's name, such as ``fl`` or ``fl#1``.
-        datatype: The name of its type in Fabric's source, which is stored.
-        fields: Its fields in the order of declaration; messages serialised.
+        table: The prefix of the keys, ``namespaces`` or ``chaincode-sources``.
+        name: The record's name, such as ``fl`` or ``fl#1``.
+        datatype: The name of the record's type in Fabric's source, which is stored with it.
+        fields: The record's fields in the order of declaration. Protobuf messages must be serialised.
         get_state: Function that reads the current state. None means that the state is empty.
     """
     current = get_state or (lambda _: None)
@@ -105,7 +110,9 @@ def _encode_state_data(value: int | str | bytes) -> bytes:
 
 
 def read_fields(get_state: GetState, table: str, name: str, datatype: str) -> dict[str, Any] | None:
-    """Read a stored structure's fields from `_lifecycle` state, by name. None if it is missing or of another type.
+    """Read a record, such as a chaincode definition, from the `_lifecycle` state, and return its fields by name.
+
+    The result is None if the record is missing, or if its type is not `datatype`.
 
     Raises:
         MalformedMessage: The stored values cannot be parsed.
@@ -181,7 +188,10 @@ class ChaincodeDefinition:
         )
 
     def public_writes(self, get_state: GetState | None = None) -> list[tuple[str, bytes]]:
-        """Return the keys and values that store the definition, omitting those that the state already has."""
+        """Return the (key, value) pairs to write to the public `_lifecycle` state for this chaincode definition.
+
+        Keys that already have the right value, according to `get_state`, are omitted.
+        """
         fields = {"Sequence": self.sequence, **self.parameters()}
         return state_entries(NAMESPACES, self.name, DEFINITION_TYPE, fields, get_state)
 
@@ -230,13 +240,13 @@ def definition_transaction(
     endorsers: Sequence[SigningIdentity],
     snapshot: Snapshot | None = None,
 ) -> bytes:
-    """Return the signed transaction that defines a chaincode, an envelope's bytes.
+    """Return an endorsed and signed `CommitChaincodeDefinition` transaction, as a serialised envelope.
 
     Args:
-        channel_id: The channel.
+        channel_id: The channel's name.
         definition: The definition to commit, with the next sequence number.
-        creator: A client or administrator with the right to write.
-        endorsers: Peers, enough for the channel's lifecycle endorsement policy.
+        creator: The client or administrator who signs the transaction, and who must be allowed to write to the channel.
+        endorsers: The peer identities that endorse it, enough for the channel's lifecycle endorsement policy.
         snapshot: The state that holds the previous definition. None for a first definition.
     """
     argument = lifecycle_pb2.CommitChaincodeDefinitionArgs(

@@ -38,7 +38,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _is_relevant_record(record: logging.LogRecord) -> bool:
-    """Filter out gRPC's verbose messages about clients that disconnected during a call or sent invalid data."""
+    """Return whether to keep a log record: False for gRPC's messages about disconnected clients or invalid data."""
     return not record.getMessage().startswith(("ExecuteBatchError raised in core", "Invalid encoding on"))
 
 

@@ -49,6 +49,6 @@ class BlockCutter:
         return batches
 
     def cut(self) -> list[bytes]:
-        """Return the current batch, and start a new one."""
+        """Return the pending transactions as the batch for the next block, and start an empty batch."""
         batch, self._batch, self._size = self._batch, [], 0
         return batch

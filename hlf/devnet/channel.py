@@ -62,7 +62,7 @@ class Channel:
             await self.faults.wait_for_block(msp_id, height)
 
     async def blocks(self, start: int, msp_id: str) -> AsyncIterator[common_pb2.Block]:
-        """Yield the blocks from ``start`` on as a peer commits them, for ever."""
+        """Yield the blocks from number ``start`` on, without end, waiting until the organisation's peer has each."""
         for number in count(start):
             await self.wait_for_height(number + 1, msp_id)
             block = self.ledger.block(number)
@@ -70,7 +70,7 @@ class Channel:
             yield block
 
     def endorsement_policies(self, chaincodes: Sequence[str]) -> list[Policy]:
-        """Return the endorsement policies of chaincodes; one that is not defined rejects everything."""
+        """Return each named chaincode's endorsement policy. An undefined chaincode gets one that nobody satisfies."""
         return [self._endorsement_policy(name) for name in chaincodes]
 
     def _endorsement_policy(self, chaincode: str) -> Policy:

@@ -222,9 +222,11 @@ class DevnetConfig:
 
 
 def resolve_server(server: ChaincodeServer) -> ChaincodeServer:
-    """Convert a chaincode server whose address is ``inside`` or ``inside:module:name`` to an in-process chaincode.
+    """Return a chaincode server's settings, with the special address ``inside`` resolved to an in-process chaincode.
 
-    Other servers are returned unchanged. Use this only for devnet's own configuration, never for installed packages.
+    The address ``inside`` or ``inside:module:name`` means that the chaincode runs in devnet's process, created by the
+    default or the named Python factory. Other settings are returned unchanged. Use this only for devnet's
+    configuration, never for installed packages.
     """
     inside = _INSIDE.fullmatch(server.address)
     return ChaincodeServer.in_process(inside[1] or _DEFAULT_INSIDE_FACTORY, server.package_id) if inside else server
@@ -235,7 +237,7 @@ def _field_as_string(field: Field) -> str:
 
 
 def _parse_ports_and_strings(fields: Mapping[str, Field]) -> dict[str, Any]:
-    """Return configuration fields' values by name: port numbers for names that end in `port`, otherwise strings."""
+    """Convert fields of devnet's configuration to a dict: a port number if the name ends in `port`, else a string."""
     return {
         name: value.integer(0, _MAX_PORT) if name.endswith("port") else _field_as_string(value)
         for name, value in fields.items()

@@ -97,7 +97,10 @@ class ControlServer:
 
 
 def request_fault(port: int, name: str, **arguments: Any) -> Any:
-    """Inject a named fault into a running devnet through its control port, and return the result.
+    """Make a running devnet simulate a failure, such as "lag", by sending a request to its local control port.
+
+    Returns:
+        The value returned by the method of `Faults` that has this name.
 
     Raises:
         ValueError: The fault is unknown, or its arguments are wrong.

@@ -38,7 +38,7 @@ class Definitions:
         return self._current[name]
 
     def at(self, name: str, sequence: int) -> ChaincodeDefinition:
-        """Return a chaincode's definition with the sequence number that a transaction simulation has read.
+        """Return the chaincode's definition that has this sequence number, which a transaction simulation has read.
 
         Raises:
             ChaincodeError: The definition has changed since the simulation read its sequence number.
@@ -49,7 +49,7 @@ class Definitions:
         return definition
 
     def names(self) -> list[str]:
-        """Return the names of all chaincodes that are defined."""
+        """Return the sorted names of all chaincodes that have a committed definition on the channel."""
         with self._ledger.snapshot() as snapshot:
             return defined_names(snapshot)
 

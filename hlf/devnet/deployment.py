@@ -62,8 +62,8 @@ class Deployment:
     def endorsement_info(self, channel_id: str, name: str, simulator: TxSimulator | None) -> EndorsementInfo:
         """Return a chaincode's version, whether it needs initialising, and the server that runs it for this peer.
 
-        The simulator records that the definition's sequence was read, so that what is endorsed now is invalid
-        after an upgrade.
+        The definition's sequence number is added to the transaction's read set, so that the transaction becomes invalid
+        if the chaincode is upgraded before the transaction is committed.
 
         Raises:
             ChaincodeError: The chaincode is not defined, or this peer has not approved and installed it.
@@ -88,7 +88,7 @@ class Deployment:
         )
 
     def can_run(self, definition: ChaincodeDefinition) -> bool:
-        """Return whether this peer can run a chaincode of the channel."""
+        """Return whether this peer has a server for a chaincode, either configured or approved and installed."""
         try:
             self._find_chaincode_server(definition)
         except ChaincodeError:
@@ -96,7 +96,7 @@ class Deployment:
         return True
 
     def is_configured(self, definition: ChaincodeDefinition, msp_id: str) -> bool:
-        """Return whether devnet's configuration lets an organisation run exactly this definition."""
+        """Return whether devnet's configuration has this chaincode definition, and the organisation's server for it."""
         configured = self.configured.get(definition.name)
         return configured is not None and configured.definition == definition and msp_id in configured.servers
 
@@ -106,7 +106,10 @@ class Deployment:
         return all(self.is_configured(definition, each) and servers[each].inside is not None for each in msp_ids)
 
     def _find_chaincode_server(self, definition: ChaincodeDefinition) -> ChaincodeServer:
-        """Return where this organisation runs a chaincode, from devnet's configuration or its approved package."""
+        """Return the server that runs a chaincode for this peer, or raise `ChaincodeError` if there is none.
+
+        The server comes from devnet's configuration, or else from the installed package that the organisation approved.
+        """
         if self.is_configured(definition, self.msp_id):
             return self.configured[definition.name].servers[self.msp_id]
         name = definition.name
@@ -130,7 +133,7 @@ class Deployment:
 
 
 def private_name(name: str, sequence: int) -> str:
-    """Return `name#sequence`, under which an organisation stores its approval of a chaincode definition."""
+    """Return `name#sequence`, the name under which an organisation's private data holds its approval of a chaincode."""
     return f"{name}#{sequence}"
 
 

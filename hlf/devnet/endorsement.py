@@ -134,8 +134,8 @@ class Endorsement:
 
         Args:
             chaincode: The chaincode that is called.
-            speculate: Whether to ask the endorsers that the called chaincode's policy needs in parallel with the first
-                one, assuming that its response names no other chaincode.
+            speculate: Whether to ask all endorsers that this chaincode's policy needs at once, to save time. Otherwise,
+                one endorser is asked first, and its response says which chaincodes' policies apply.
 
         Raises:
             RpcError: There are not enough endorsers, or not enough equal endorsements.
@@ -222,7 +222,10 @@ class Endorsement:
             self._calls[msp_id] = asyncio.create_task(self._endorse(msp_id))
 
     async def _endorse(self, msp_id: str) -> Response:
-        """Get one organisation's endorsement, reusing an earlier simulation if the chaincode is to run only once."""
+        """Ask one organisation's peer to endorse the proposal, and return its response.
+
+        If the gateway is set to run a chaincode only once per proposal, later peers sign the first peer's result.
+        """
         response, simulation = await call_endorser(
             self._endorsers[msp_id], self._signed, local=msp_id == self._local, simulation=self._simulation
         )

@@ -229,7 +229,10 @@ class Endorser:
     async def _simulate(
         self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal, evaluate: bool
     ) -> Simulation:
-        """Run a proposal's chaincode, on a new ledger snapshot if it needs one, and return the result unsigned.
+        """Run the chaincode that a proposal calls, and return the result of the simulation, not yet signed.
+
+        The chaincode reads a ledger snapshot, unless the proposal names no channel or calls a system chaincode that
+        needs no snapshot.
 
         Raises:
             ChaincodeError: There is no such chaincode, or it did not answer.

@@ -45,7 +45,7 @@ class Faults:
         self._streams: dict[str, set[OpenStream]] = defaultdict(set)
 
     def attach(self, ledger: KVLedger, committer: Committer, orderer: Orderer) -> None:
-        """Connect the ledger, committer and orderer on which faults act."""
+        """Give this fault injector the ledger, committer and orderer whose failures it is to simulate."""
         self._ledger, self._committer, self._orderer = ledger, committer, orderer
 
     def clear(self) -> None:
@@ -63,12 +63,12 @@ class Faults:
         self.active = False
 
     def fail_endorsement(self, msp_id: str, nth: int = 1) -> None:
-        """Make one future endorsement of an organisation fail: the n-th, counted from now."""
+        """Inject a fault that makes the `nth` endorsement by an organisation's peer fail, counting from now."""
         self._failing[msp_id].append(nth)
         self.active = True
 
     def alter_endorsements(self, msp_id: str, times: int = 1) -> None:
-        """Make an organisation's next endorsements sign an altered result, which will not match the others'."""
+        """Make an organisation's peer falsify the result in its next `times` endorsements, to simulate a mismatch."""
         self._altering[msp_id] += times
         self.active = True
 
@@ -83,7 +83,7 @@ class Faults:
         self.active = True
 
     def stall_ordering(self) -> None:
-        """Accept transactions but order none, until `clear` or `resume_ordering`."""
+        """Make the orderer queue transactions but create no blocks, until `clear` or `resume_ordering` is called."""
         self._attached_orderer().pause()
         self.active = True
 
@@ -97,7 +97,11 @@ class Faults:
         self.active = True
 
     def cut_streams(self, msp_id: str) -> int:
-        """End the event and block streams that are open at the organisation's endpoint; return how many."""
+        """Simulate broken connections: end the open event and block streams of an organisation's peer.
+
+        Returns:
+            The number of streams that were ended.
+        """
         streams = list(self._streams[msp_id])
         for stream in streams:
             stream.cut()
@@ -117,7 +121,7 @@ class Faults:
             lag.end()
 
     def fill_disk(self) -> None:
-        """Let every block fail to be written as on a full disk, until `clear` or `free_disk`."""
+        """Simulate a full disk: every attempt to write a block fails until `clear` or `free_disk` is called."""
         self._attached_committer().before_commit = _raise_disk_full_error
         self.active = True
 
@@ -128,7 +132,7 @@ class Faults:
     # Hooks for the services, which call them only while `active`, except for `stream`.
 
     def before_endorsement(self, msp_id: str) -> None:
-        """Count an organisation's endorsement, and raise an error if it is the one that was scheduled to fail.
+        """Count an endorsement by an organisation's peer, and make it fail if `fail_endorsement` has selected it.
 
         Raises:
             ChaincodeError: This endorsement was scheduled to fail.
@@ -140,7 +144,10 @@ class Faults:
                 raise ChaincodeError("this endorsement fails on request")
 
     def alter_endorsement(self, msp_id: str, payload: bytes) -> bytes:
-        """Return a proposal response payload, with its result altered if that fault is pending for the organisation."""
+        """Return a proposal response payload, with a falsified result if `alter_endorsements` has asked for one.
+
+        Each falsified payload counts against the number requested for the organisation. Other payloads are unchanged.
+        """
         if self._altering[msp_id] <= 0:
             return payload
         self._altering[msp_id] -= 1
@@ -171,14 +178,14 @@ class Faults:
         return lag.height if lag is not None else None
 
     async def wait_for_block(self, msp_id: str, height: int) -> None:
-        """Wait until the organisation's peer no longer lags behind that height."""
+        """Wait for a simulated lag to end, if it has frozen the organisation's peer at fewer than `height` blocks."""
         lag = self._lagging.get(msp_id)
         if lag is not None and lag.height < height:
             await lag.ended.wait()
 
     @contextmanager
     def stream(self, msp_id: str) -> Iterator[OpenStream]:
-        """Register a stream for the duration of the context, so that `cut_streams` can end it.
+        """Track the current task's event or block stream within this context, so that an injected fault can end it.
 
         Raises:
             RpcError: `cut_streams` ended the stream.
@@ -226,12 +233,13 @@ class OpenStream:
 
     @contextmanager
     def sending(self) -> Iterator[None]:
-        """Wrap the `yield` of a message, so that a cut is delayed until gRPC has sent the message.
+        """Return a context in which to send one message, so that an injected fault does not end the stream meanwhile.
 
-        If a call is cancelled while it is sending, gRPC sends the client no status at all.
+        A call of `cut` takes effect only after the context, because gRPC sends the client no status at all if a call is
+        cancelled while it is sending.
 
         Raises:
-            RpcError: The stream was cut meanwhile.
+            RpcError: `cut` was called while the message was being sent.
         """
         self._sends = True
         yield
@@ -240,7 +248,7 @@ class OpenStream:
             _raise_stream_cut_error()
 
     def cut(self) -> None:
-        """End the gRPC stream as an injected fault: at once, or after the message that is being sent."""
+        """End the gRPC stream to simulate a broken connection. A message that is being sent is completed first."""
         self.was_cut = True
         if not self._sends:
             self._task.cancel()
@@ -266,7 +274,10 @@ class _Lag:
         self.ended = asyncio.Event()
 
     def snapshot(self) -> Snapshot:
-        """Return a view of the lagging peer's frozen ledger snapshot, which a simulator may safely close."""
+        """Return a view of the ledger snapshot at which a peer's simulated lag has frozen it.
+
+        Closing the view leaves the snapshot open, so that several transaction simulators can share the snapshot.
+        """
         return _SharedSnapshot(self._pinned)
 
     def end(self) -> None:

@@ -271,6 +271,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         return self._channel.height(self._msp_id)
 
     def _endorsers_with_chaincode(self, name: str) -> dict[str, Endorser]:
+        """Return the endorsers whose peers can run the named chaincode, by MSP ID."""
         if name in SYSTEM_CHAINCODES:
             return dict(self._endorsers)
         definition = self._channel.definitions.current(name)

@@ -68,11 +68,11 @@ class Organization:
         """Generate a new organisation's CAs, its node, administrator and client identities, and its TLS certificate.
 
         Args:
-            name: Short name, such as ``org1``.
-            msp_id: Such as ``Org1MSP``.
-            node_role: ``peer`` or ``orderer``.
+            name: The organisation's short name, such as ``org1``.
+            msp_id: The organisation's MSP ID, such as ``Org1MSP``.
+            node_role: Whether the organisation's node is a ``peer`` or an ``orderer``.
             client_attributes: Fabric CA attributes of the client, such as ``{"fl.roles": "trainer"}``.
-            hosts: Names of its servers besides loopback's.
+            hosts: Further host names for the TLS certificate, besides loopback and the names of the node and CA.
         """
         ca = CertificateAuthority.create(f"ca.{name}", name)
         tls_ca = CertificateAuthority.create(f"tlsca.{name}", name)
@@ -139,7 +139,10 @@ class Organization:
         return MSP(self.msp_id, [self.ca.certificate], [self.tls_ca.certificate], crls=list(crls))
 
     def write_msp(self, path: Path, signer: SigningIdentity | None = None) -> Path:
-        """Write an MSP directory for one of the organisation's members, or a verifying MSP if `signer` is None."""
+        """Write an MSP directory with the organisation's CA certificates, and return its path.
+
+        If `signer` is given, the directory also gets that identity's certificate and private key.
+        """
         return write_msp_dir(
             path,
             ca_certs=[self.ca.certificate_pem],
@@ -156,14 +159,14 @@ _MEMBERS = ("node", "admin", "client")
 
 
 def node_name(organization: str, role: str) -> str:
-    """Return the host name of an organisation's node, which its TLS certificate carries."""
+    """Return the host name of an organisation's peer or orderer, such as `peer0.org1`, for its certificates."""
     return f"peer0.{organization}" if role == "peer" else f"orderer.{organization}"
 
 
 def issue_server_certificate(
     tls_ca: CertificateAuthority, common_name: str, hosts: Iterable[str] = ()
 ) -> TLSCertificate:
-    """Make a server's TLS key and certificate, good for loopback, its own name and ``hosts``."""
+    """Generate a server's TLS key, and a certificate that is valid for loopback, ``common_name`` and ``hosts``."""
     key = ec.generate_private_key(ec.SECP256R1())
     names = dict.fromkeys((*LOOPBACK, common_name, *hosts))  # in order, each once
     certificate = tls_ca.issue(key.public_key(), subject_name(common_name, ()), hosts=names, tls=True)

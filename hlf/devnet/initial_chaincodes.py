@@ -123,12 +123,13 @@ async def commit_definitions(
 def missing_definitions(
     configured: Mapping[str, ConfiguredChaincode], definitions: Definitions
 ) -> list[list[ChaincodeDefinition]]:
-    """Return the configured chaincode definitions that the channel lacks, grouped by the block to commit them in.
+    """Return the chaincode definitions in devnet's configuration that are not yet committed, as one list per block.
 
-    All first definitions share one block, and each upgrade has its own.
+    The definitions of new chaincodes share one block. Each upgrade needs a separate block.
 
     Raises:
-        InvalidConfig: The chain has another definition of that name.
+        InvalidConfig: A different definition is committed with the same name and sequence number, or a new chaincode
+            has an invalid name or version, or a sequence number other than 1.
     """
     missing, later = [], []
     for name, chaincode in configured.items():

@@ -346,7 +346,10 @@ class Devnet:
         return addresses
 
     def _authority(self, storage: Storage, config: ChannelConfig, node: _Node) -> FabricCA:
-        """Open an organisation's CA, and pass its revocations on to the channel's MSP."""
+        """Set up and return an organisation's Fabric CA, with its bootstrap registrar and existing identities.
+
+        The organisation's MSP on the channel receives the CA's revocation list, now and after every revocation.
+        """
         name, organization = node.config.name, node.organization
         registry = storage.registry(name)
         self._stack.callback(registry.close)

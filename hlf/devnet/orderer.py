@@ -98,7 +98,7 @@ class Orderer:
                 await task
 
     def pause(self) -> None:
-        """Stall ordering: transactions are accepted and wait."""
+        """Stop creating blocks until `resume` is called. Transactions are still accepted, and wait in the queue."""
         self._running.clear()
 
     def resume(self) -> None:

@@ -38,7 +38,7 @@ class Storage:
         return self.folder / "ledger" if self._persistent else None
 
     def organization(self, name: str, msp_id: str, role: str, client_attributes: Mapping[str, str]) -> Organization:
-        """Return an organisation's keys and certificates, made at its first start."""
+        """Load an organisation's keys and certificates from devnet's state folder, generating them on first use."""
         folder = self._organization_folder(name)
         try:
             return Organization.load(folder)
@@ -48,12 +48,12 @@ class Storage:
             return organization
 
     def tls_files(self, name: str) -> tuple[Path, Path]:
-        """Return the files of an organisation's server certificate and key."""
+        """Return the paths of the TLS certificate and private key that an organisation's servers use."""
         folder = self._organization_folder(name) / "tls"
         return folder / "server.crt", folder / "server.key"
 
     def registry(self, name: str) -> Registry:
-        """Open the database of an organisation's CA."""
+        """Open and return the database in which an organisation's CA records identities and certificates."""
         return Registry(self._organization_folder(name) / "registry.sqlite3" if self._persistent else ":memory:")
 
     def packages(self, name: str) -> Path | None:

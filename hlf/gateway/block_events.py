@@ -86,10 +86,10 @@ def block_events_envelope(channel_name: str, signer: Signer, start: ab_pb2.SeekP
 
 
 def blocks(response: Any) -> Iterator[Any]:
-    """Yield the full or filtered block in one response of a peer's Deliver service, or raise for a status.
+    """Yield the full or filtered block in one response from a peer's Deliver service.
 
     Raises:
-        BlockMissing: The peer has no such block.
+        BlockMissing: The response holds the status NOT_FOUND, because the peer has no such block.
         EventsError: The response holds any other status instead of a block.
     """
     kind = response.WhichOneof("Type")

@@ -86,7 +86,7 @@ class EventStream(Generic[T]):
         raise StopIteration
 
     def close(self) -> None:
-        """End the stream; an iteration that waits in another thread ends too."""
+        """Close the event stream. If another thread is waiting for the next event, its loop ends too."""
         with self._lock:
             self._closed.set()
             if self._stream is not None:
@@ -103,7 +103,10 @@ class EventStream(Generic[T]):
                 self._opened_at = time.monotonic()
 
     def _reconnect_or_raise(self, error: EventsError) -> None:
-        """Reopen a broken event stream after a backoff, or raise the error if it is permanent or lasts too long."""
+        """Wait for a backoff delay and reopen a broken event stream, unless the stream has been closed.
+
+        The error is raised instead if it is permanent, or if the stream has kept failing for the whole resume timeout.
+        """
         if self._closed.is_set():
             return
         now = time.monotonic()

@@ -97,6 +97,7 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         return call
 
     def _fail_over_if_unavailable(self, index: int, stream: Any) -> None:
+        """Move later calls to the next peer if a finished gRPC stream ended with status UNAVAILABLE."""
         if stream.code() is grpc.StatusCode.UNAVAILABLE:
             self._switch_to_next_peer(index)
 

@@ -59,7 +59,7 @@ class Gateway:
         return Network(self._client, self._signer, channel_name)
 
     def new_proposal(self, data: bytes) -> Proposal:
-        """Return the proposal that another process serialised with `get_bytes()`."""
+        """Recreate a transaction proposal from the bytes that `Proposal.get_bytes()` returned."""
         return Proposal(self._client, self._signer, gateway_pb2.ProposedTransaction.FromString(data))
 
     def new_signed_proposal(self, data: bytes, signature: bytes) -> Proposal:
@@ -67,7 +67,7 @@ class Gateway:
         return self.new_proposal(data).with_signature(signature)
 
     def new_transaction(self, data: bytes) -> Transaction:
-        """Return the transaction that another process serialised with `get_bytes()`."""
+        """Recreate an endorsed transaction from the bytes that `Transaction.get_bytes()` returned."""
         return Transaction(self._client, self._signer, gateway_pb2.PreparedTransaction.FromString(data))
 
     def new_signed_transaction(self, data: bytes, signature: bytes) -> Transaction:
@@ -98,7 +98,7 @@ class Gateway:
         return FilteredBlockEventsRequest(self._client, self._signer, request).with_signature(signature)
 
     def close(self) -> None:
-        """End the streams of events; the connection stays open for its owner."""
+        """Close all of this gateway's event streams. The gRPC channel stays open, and its creator must close it."""
         self._client.close()
 
     def __enter__(self) -> Self:

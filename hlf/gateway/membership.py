@@ -16,7 +16,10 @@ _MAX_PARALLEL_QUERIES = 16
 
 
 def is_dismissed(profile: ConnectionProfile, channel: str) -> bool:
-    """Ask one peer of each other organisation, and return whether a majority no longer recognise this one."""
+    """Return whether the profile's organisation has been removed from the channel, according to the other members.
+
+    One peer of each other organisation is asked. More than half of them must reject the organisation as unknown.
+    """
 
     def refuses(peer: Endpoint) -> bool:
         """Return whether a peer denies the caller's organisation access to the channel's configuration."""

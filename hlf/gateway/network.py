@@ -46,12 +46,12 @@ class Network:
         return Contract(self._client, self._signer, self.name, chaincode_name)
 
     def commit(self, transaction_id: str) -> Commit:
-        """Return a `Commit` for a transaction id, with which to request the transaction's status."""
+        """Return a `Commit` object, with which to ask whether a transaction was committed. Nothing is sent yet."""
         request = commit_status_request(self.name, transaction_id, self._signer.creator)
         return Commit(self._client, self._signer, request)
 
     def height(self) -> int:
-        """Return how many blocks the peer has.
+        """Return the channel's ledger height, its number of blocks, on a peer of the gateway's organisation.
 
         Raises:
             EvaluateError: The peer did not answer.
@@ -128,9 +128,10 @@ class Network:
         )
 
     def _start_checkpoint(self, start_block: int | None, checkpoint: Checkpoint | None) -> InMemoryCheckpointer:
-        """Return a checkpointer at an event stream's start: the given checkpoint or block, or else the next block.
+        """Return a new checkpointer that holds the position at which an event stream starts.
 
-        The next block is fixed as a number, because its meaning would change after a reconnect.
+        The position is that of `checkpoint`, or else `start_block`, or else the next block to be committed. That
+        block's number is looked up now, because "the next block" would be a later one after a reconnect.
         """
         block = start_block if checkpoint is None or checkpoint.block_number is None else checkpoint.block_number
         after = None if checkpoint is None else checkpoint.transaction_id

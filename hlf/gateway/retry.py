@@ -160,6 +160,7 @@ class RetryingContract:
         return answer
 
     def _warn_once_of_unverified_reads(self) -> None:
+        """Log a warning, only once, that other organisations' peers answer queries, which cannot be verified."""
         if not self._has_warned:
             self._has_warned = True
             _log.warning(
@@ -217,10 +218,11 @@ def is_transient(error: GatewayError) -> bool:
 
 
 def is_doubtful(error: GatewayError) -> bool:
-    """Return whether the call certainly changed nothing, but the error is neither clearly transient nor final.
+    """Return whether a failed gateway call certainly changed nothing, but it is unclear whether a retry can succeed.
 
-    An error is final if the chaincode itself rejected the call, or the gateway's status blames the caller. An
-    endorsement policy failure in a block is doubtful, because the channel's membership may have just changed.
+    This applies to errors that are neither transient nor final. An error is final if the chaincode itself rejected the
+    call, or the gateway's gRPC status says that the request was at fault. It also applies to a transaction committed as
+    invalid for an endorsement policy failure, because the channel's membership may have just changed.
     """
     if isinstance(error, CommitError):
         return error.status.name == _POLICY_FAILURE

@@ -53,7 +53,7 @@ class Signable(ABC):
 
     @abstractmethod
     def get_bytes(self) -> bytes:
-        """Serialise the request as the official clients do, so that another process can continue with it."""
+        """Return the request as bytes in the format of Fabric's official clients, for example for offline signing."""
 
     @abstractmethod
     def _bytes_to_sign(self) -> bytes:
@@ -73,7 +73,7 @@ class Signable(ABC):
         return hashlib.sha256(self._bytes_to_sign()).digest()
 
     def with_signature(self, signature: bytes) -> Self:
-        """Attach a signature that was made elsewhere, and return this request."""
+        """Attach a signature that was made offline, for example by an HSM, and return this request."""
         self._attach_signature(self._signer.normalised(signature))
         return self
 

@@ -77,7 +77,11 @@ def private_updates(rwset: TxRWSet, data: bytes, height: Height) -> Iterator[tup
 
 
 def _parse_transaction(envelope: bytes, *, valid: bool) -> tuple[str, TxRWSet | None]:
-    """Return a transaction's id, which an invalid one may lack, and a valid endorser transaction's read/write set."""
+    """Parse a transaction's envelope, and return (transaction ID, read/write set).
+
+    The read/write set is None unless this is a valid endorser transaction. The ID is "" if an invalid transaction
+    cannot be parsed.
+    """
     try:
         unpacked = unpack_envelope(envelope)
         tx_id: str = unpacked.channel_header.tx_id

@@ -160,6 +160,7 @@ class Database:
         return connection
 
     def _create_or_check_schema(self) -> None:
+        """Create the ledger's tables in a new database, or raise `LedgerCorrupt` for another schema version."""
         self.writer.execute("PRAGMA journal_mode=WAL")
         version = self.writer.execute("PRAGMA user_version").fetchone()[0]
         if version == 0:

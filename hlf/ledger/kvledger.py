@@ -120,7 +120,7 @@ class KVLedger:
 
     @property
     def tip_hash(self) -> bytes:
-        """The header hash of the last block, which the next one names."""
+        """The header hash of the last block, which the next block must carry as its previous hash."""
         return self._tip_hash
 
     def snapshot(self) -> Snapshot:
@@ -185,7 +185,7 @@ class KVLedger:
         return ledger_pb2.BlockchainInfo(height=height, currentBlockHash=current, previousBlockHash=previous)
 
     def put_transient(self, tx_id: str, data: bytes) -> None:
-        """Keep an endorsed transaction's private writes (``TxPvtReadWriteSet``) until its block comes."""
+        """Store an endorsed transaction's private writes (``TxPvtReadWriteSet``) until its block is committed."""
         with self._database.transaction() as connection:
             connection.execute("INSERT OR REPLACE INTO transient VALUES (?, ?, ?)", (tx_id, self._height, data))
 
@@ -254,7 +254,7 @@ class KVLedger:
                 self._write_index_state_and_history(batch)
 
     def state_hash(self) -> bytes:
-        """Return one digest of the whole world state."""
+        """Return a SHA-256 hash of the whole world state, with which two states can be compared."""
         with self.snapshot() as snapshot:
             return snapshot.state.hash()
 

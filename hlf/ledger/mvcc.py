@@ -36,9 +36,9 @@ def validate(rwset: TxRWSet, state: StateDB, updates: UpdateBatch) -> int:
 
 
 def validate_reads(namespace: str, reads: Iterable[kv_rwset_pb2.KVRead], state: StateDB, updates: UpdateBatch) -> bool:
-    """Return whether every key still has the version that was read.
+    """Return whether a transaction passes the MVCC check: each key that it read still has the version that it read.
 
-    A key written earlier in this block is always a conflict, because the reader cannot have seen that write.
+    A key written earlier in the same block is always a conflict, because the transaction cannot have seen that write.
     """
     for read in reads:
         key = read.key.encode()
@@ -55,7 +55,7 @@ def validate_range_queries(
 
 
 def apply_writes(rwset: TxRWSet, height: Height, updates: UpdateBatch, state: StateDB) -> None:
-    """Add a valid transaction's writes to the block's updates."""
+    """Add a valid transaction's writes and key-level endorsement policies to `updates`, its block's pending writes."""
     for part in rwset.namespaces:
         written = {}
         for write in part.kv.writes:
@@ -81,7 +81,7 @@ def apply_writes(rwset: TxRWSet, height: Height, updates: UpdateBatch, state: St
 
 
 def key_level_policy(entries: Iterable[kv_rwset_pb2.KVMetadataEntry]) -> bytes | None:
-    """Return the endorsement policy among a key's metadata."""
+    """Return the key-level endorsement policy in a state key's metadata entries, or None if there is none."""
     return next((entry.value for entry in entries if entry.name == _VALIDATION_PARAMETER and entry.value), None)
 
 

@@ -49,7 +49,10 @@ class MerkleSummary:
         return self._levels.get(self._max_level, [])
 
     def update(self, leaf: bytes) -> None:
-        """Add a leaf hash to the Merkle tree, and hash each level that overflows into one node of the level above."""
+        """Add a leaf hash to the Merkle tree.
+
+        When a level has more hashes than the tree's maximum degree, they are replaced by one hash on the level above.
+        """
         level, digest = 1, leaf
         while True:
             hashes = self._levels.setdefault(level, [])

@@ -148,7 +148,10 @@ class RWSetBuilder:
         )
 
     def add_private_write(self, namespace: str, collection: str, key: str, value: bytes) -> None:
-        """Record a write to a collection: hashes for the transaction, key and value for the members."""
+        """Record a write to a private data collection. An empty value deletes the key.
+
+        The public read/write set gets only the hashes of the key and value. The private one gets the plaintext.
+        """
         target = self._get_or_create_namespace(namespace).collection(collection)
         target.private_writes[key] = kv_rwset_pb2.KVWrite(key=key, is_delete=not value, value=value)
         target.writes[key] = kv_rwset_pb2.KVWriteHash(
@@ -161,12 +164,12 @@ class RWSetBuilder:
         return rwset_pb2.TxReadWriteSet(data_model=rwset_pb2.TxReadWriteSet.KV, ns_rwset=namespaces)
 
     def serialize(self) -> bytes:
-        """Return the bytes of the ``TxReadWriteSet``; none if nothing was read or written."""
+        """Return the recorded reads and writes as a serialised ``TxReadWriteSet``, which is empty without any."""
         data: bytes = self.build().SerializeToString()
         return data
 
     def build_private(self) -> rwset_pb2.TxPvtReadWriteSet | None:
-        """Return the ``TxPvtReadWriteSet``; None without writes to a collection."""
+        """Return the recorded private data writes as a ``TxPvtReadWriteSet`` message, or None if there are none."""
         namespaces = []
         for name in sorted(self._namespaces):
             collections = self._namespaces[name].collections
@@ -214,7 +217,10 @@ class NsRWSet:
             yield from ((each.name, write.key_hash) for write in each.hashed.metadata_writes)
 
     def written_keys(self) -> dict[str, list[bytes]]:
-        """Return the keys whose value or metadata are written, by collection ("" is public)."""
+        """Return the keys whose value or metadata the transaction writes, grouped by private data collection.
+
+        Public keys are listed under "". The keys of a private data collection are given as hashes.
+        """
         keys: dict[str, list[bytes]] = {}
         if self.kv.writes:
             keys[""] = [write.key.encode() for write in self.kv.writes]

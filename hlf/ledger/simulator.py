@@ -61,7 +61,7 @@ class TxSimulator:
         return entry.value if entry else None
 
     def get_states(self, namespace: str, keys: Sequence[str]) -> list[bytes | None]:
-        """Return the committed values in the keys' order; None where there is none."""
+        """Return the committed values of several keys in order, with None for a missing key, and record the reads."""
         self._raise_if_closed()
         names = [key.encode() for key in keys]
         entries = self._snapshot.state.get_several(namespace, names)
@@ -84,7 +84,7 @@ class TxSimulator:
         self.put_state(namespace, key, b"")
 
     def get_state_by_range(self, namespace: str, start: str, end: str) -> ResultsIterator:
-        """Query start ≤ key < end. An empty `end` means the end of the namespace."""
+        """Return an iterator over the keys with start ≤ key < end and their values. An empty `end` is unbounded."""
         self._raise_if_closed()
         return self._start_range_query(namespace, start, end, None)
 
@@ -107,7 +107,10 @@ class TxSimulator:
         return self._start_range_query(namespace, bookmark or start, end, limit)
 
     def get_history_for_key(self, namespace: str, key: str) -> ResultsIterator:
-        """Query all that was ever written to a key, newest first; not protected against phantoms."""
+        """Return an iterator over all committed writes to a key, newest first.
+
+        The query is not added to the read set, so a write that is committed later does not invalidate the transaction.
+        """
         self._raise_if_closed()
         versions = modifications(self._snapshot, namespace, key)
         return ResultsIterator(each.SerializeToString() for each in versions)
@@ -126,7 +129,10 @@ class TxSimulator:
         return entry.value if entry else None
 
     def get_private_data_hash(self, namespace: str, collection: str, key: str) -> bytes | None:
-        """Return the SHA-256 of a private value, which every member of the channel may read."""
+        """Return the SHA-256 of a key's value in a private data collection, or None if the key has no value.
+
+        Unlike the value itself, this hash may be read by every member of the channel.
+        """
         self._raise_if_closed()
         entry = self._read_private_value_hash(namespace, collection, key)
         return entry.value if entry else None
@@ -150,7 +156,7 @@ class TxSimulator:
         return self._rwset.serialize()
 
     def private_results(self) -> bytes | None:
-        """Return the bytes of the ``TxPvtReadWriteSet``; None if no collection was written."""
+        """Return the transaction's private data writes as a serialised ``TxPvtReadWriteSet``, or None without any."""
         private = self._rwset.build_private()
         return private.SerializeToString() if private is not None else None
 
@@ -184,7 +190,11 @@ class TxSimulator:
             raise SimulationError("this instance should not be used after calling Done()")
 
     def _check_may_write(self) -> None:
-        """Raise if the simulation is closed or has run a paginated query, and otherwise note that it has written."""
+        """Check that the simulated transaction may write a key, and record that it has made a write.
+
+        Raises:
+            SimulationError: The simulation is closed, or has run a paginated query, which rules out writes.
+        """
         self._raise_if_closed()
         if self._paginated:
             raise SimulationError(
@@ -221,7 +231,10 @@ class _RangeQuery:
         return kv
 
     def bookmark(self) -> str:
-        """Return the key at which the next page starts, or "" at the end. It is not added to the read set."""
+        """Return the key at which a paginated query's next page starts, or "" if there are no more results.
+
+        That key is not added to the transaction's read set.
+        """
         key, _ = next(self._items, ("", None))
         return key
 

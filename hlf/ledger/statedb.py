@@ -68,7 +68,7 @@ class UpdateBatch:
                 yield key, updates[key]
 
     def sorted(self) -> Iterator[tuple[str, str, bytes, Update]]:
-        """Yield all updates by namespace, collection (public first) and key."""
+        """Yield (namespace, collection, key, update) for each pending write, in sorted order, public keys first."""
         for namespace, collection in sorted(self._updates):
             updates = self._updates[namespace, collection]
             for key in sorted(updates):
@@ -107,7 +107,7 @@ class StateDB:
         return self._connection.execute(_ANY, (namespace, _POLICIES + collection)).fetchone() is not None
 
     def policy(self, namespace: str, collection: str, key: bytes) -> bytes | None:
-        """Return a key's own endorsement policy, a ``SignaturePolicyEnvelope``."""
+        """Return a key's key-level endorsement policy as a serialised ``SignaturePolicyEnvelope``, or None if unset."""
         entry = self.get(namespace, key, _POLICIES + collection)
         return entry.value if entry else None
 
@@ -127,7 +127,7 @@ class StateDB:
             cursor.close()
 
     def close_queries(self) -> None:
-        """End unfinished queries, which would keep the connection in its old snapshot."""
+        """Close the SQLite cursors of unfinished range queries, which would keep the connection reading old state."""
         while self._open:
             self._open.pop().close()
 
@@ -167,7 +167,7 @@ class StateDB:
                 )
 
     def hash(self) -> bytes:
-        """Return the SHA-256 over every key, value and version in order: equal states, equal hashes."""
+        """Return a SHA-256 hash of all keys, values and versions, with which two world states can be compared."""
         digest = hashlib.sha256()
         rows = self._connection.execute(
             "SELECT namespace, collection, key, value, block, tx FROM state ORDER BY namespace, collection, key"

@@ -35,7 +35,10 @@ def start(
 
 
 def end(process: subprocess.Popen[bytes], grace_s: float = 0.0) -> None:
-    """Wait up to `grace_s` seconds for a program to exit, kill it if it has not, and stop its watchdog."""
+    """Wait up to `grace_s` seconds for a child process from `start` to exit, and kill it if it has not.
+
+    This also stops the child's watchdog, the shell process that would kill the child if this process died.
+    """
     try:
         process.wait(grace_s)
     except subprocess.TimeoutExpired:

@@ -55,7 +55,10 @@ def is_on_container_overlay(path: Path) -> bool:
 
 
 def read_at(descriptor: int, block: memoryview, position: int) -> int:
-    """Read into `block` from `position` in a file, safely across threads. Return the number of bytes read."""
+    """Fill the buffer `block` from a file, starting at byte `position`, and return the number of bytes read.
+
+    Several threads may call this with the same file descriptor.
+    """
     if hasattr(os, "preadv"):
         return os.preadv(descriptor, [block], position)
     with _seek_lock:

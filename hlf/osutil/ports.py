@@ -47,10 +47,10 @@ def _can_listen(family: socket.AddressFamily, address: tuple[object, ...]) -> bo
 
 
 def claim(host: str, port: int) -> bool:
-    """Reserve a port for this process. Return False if it is in use or reserved by another process.
+    """Reserve a TCP port for this process, and return True. Return False if it is in use or another process has it.
 
-    This keeps two networks that start at the same moment from taking a port on which neither listens yet. The
-    reservation ends with this process.
+    Reservations are recorded in a file that all of the user's processes share. This keeps two networks that start at
+    the same moment from choosing the same port before either listens on it. The reservation ends with this process.
 
     Raises:
         FabricError: The reservation cannot be recorded; see `private_directory`.
@@ -115,7 +115,10 @@ def private_directory() -> Path:
 
 @contextmanager
 def _reservations() -> Iterator[dict[int, tuple[int, float]]]:
-    """Lock the file of reserved TCP ports and yield (process ID, time) by port. Changes are saved on exit."""
+    """Lock the file of reserved TCP ports, and yield a dict from port to (holder's PID, time of reservation).
+
+    Expired reservations are dropped. Changes to the dict are written to the file when the context exits.
+    """
     with (private_directory() / "ports.json").open("a+") as file:
         portability.lock(file, wait=True)
         file.seek(0)

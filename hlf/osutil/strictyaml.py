@@ -64,7 +64,7 @@ class Field:
         return fields
 
     def without(self, *names: str) -> Field:
-        """Return this mapping without the given fields."""
+        """Return a copy of this YAML mapping without the named keys. A value of another type is returned unchanged."""
         if not isinstance(self._node, yaml.MappingNode):
             return self
         left = [(key, value) for key, value in self._node.value if getattr(key, "value", None) not in names]
@@ -73,7 +73,7 @@ class Field:
 
     @property
     def length(self) -> int:
-        """Return how many entries a list has; 0 for everything else."""
+        """The number of items if the YAML value is a list, and otherwise 0."""
         return len(self._node.value) if isinstance(self._node, yaml.SequenceNode) else 0
 
     def sequence(self, minimum: int = 1, maximum: int = 1000) -> Iterator[Field]:
@@ -93,7 +93,10 @@ class Field:
         return value
 
     def word(self, pattern: str, meaning: str) -> str:
-        """Return the text of a scalar that may look like a number, exactly as it is written."""
+        """Return a YAML string or number as the text that was written, so that `1.10` does not become `1.1`.
+
+        If the text does not match the regular expression `pattern`, the error says that `meaning` is expected.
+        """
         if self._is_scalar_of_type("int", "float"):
             value = str(self._node.value)
             if re.fullmatch(pattern, value) is None:
@@ -147,7 +150,7 @@ class Field:
         return self._require_scalar_text("bool", "true or false").lower() in ("true", "yes", "on")
 
     def number(self) -> Decimal:
-        """Return a number however people write it: `0.95`, `"0.95"`, `95 %`, `1e-3`."""
+        """Return a YAML value as a `Decimal`, accepting forms such as `0.95`, `"0.95"`, `95 %` and `1e-3`."""
         text = self._node.value if isinstance(self._node, yaml.ScalarNode) else ""
         match = _NUMBER.fullmatch(text)
         if match is None:
@@ -155,9 +158,9 @@ class Field:
         return Decimal(match[1]) / (100 if match[2] else 1)
 
     def plain(self) -> Any:
-        """Convert a YAML value to nested dicts, lists, strings and integers. Decimal fractions stay text, as written.
+        """Convert a YAML value to nested dicts, lists, strings and integers, rejecting other types such as booleans.
 
-        Every other kind of scalar is refused.
+        A number such as `0.5` is returned as a string, exactly as it is written.
         """
         if isinstance(self._node, yaml.MappingNode):
             names = tuple(str(key.value) for key, _ in self._node.value)
@@ -171,7 +174,7 @@ class Field:
         return self._require_scalar_text("str", "text or a whole number")
 
     def json(self) -> Any:
-        """Return the node as JSON data. Unlike `plain`, this allows booleans, null and floats."""
+        """Convert a YAML value to nested dicts, lists, strings, integers, floats, booleans and None, as for JSON."""
         if isinstance(self._node, yaml.MappingNode):
             return {name: field.json() for name, field in self.named(r"[^\x00-\x1f]{1,200}", "a name")}
         if isinstance(self._node, yaml.SequenceNode):

@@ -15,7 +15,7 @@ if sys.platform != "win32":
 
 
 def unit(about: str, folder: Path, command: Sequence[str], *service: str, after: str = "network-online.target") -> str:
-    """Return the unit file for a Python program that runs in `folder`, as the folder's owner.
+    """Return the text of a systemd unit file that runs a Python program in `folder`, as the user who owns the folder.
 
     Args:
         about: The unit's description.
@@ -55,22 +55,23 @@ _LONGEST_NAME = 64
 
 
 def quoted(word: str) -> str:
-    """Return a word quoted and escaped for a unit file."""
+    """Return a command-line argument in double quotes, escaped for a systemd unit file."""
     escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
     return f'"{escaped}"'
 
 
 def unit_name(prefix: str, folder: Path) -> str:
-    """Return a valid name for a folder's unit that differs from that of any other folder."""
+    """Return the name of the systemd service for a folder, as `<prefix>-<folder name>-<hash of its path>.service`."""
     letters = unicodedata.normalize("NFKD", folder.name).encode("ascii", "ignore").decode()
     digits = hashlib.sha256(os.fsencode(folder)).hexdigest()[:6]
     return "-".join([prefix, *re.findall("[A-Za-z0-9]+", letters[:_LONGEST_NAME]), digits]) + ".service"
 
 
 def _escape_setting_value(value: str, end: str) -> str:
-    """Escape `%` in a systemd setting's value, and append `end` if it ends in a backslash or white space.
+    """Return text escaped for use as the value of a setting in a systemd unit file.
 
-    Otherwise systemd would join the next line to it, or drop the white space.
+    Each `%` is doubled. If the text ends in a backslash or white space, the harmless character `end` is appended.
+    Otherwise systemd would join the next line to the value, or drop the white space.
     """
     return value.replace("%", "%%") + (end if value.endswith(("\\", " ", "\t")) else "")
 

@@ -70,7 +70,10 @@ class _TimeoutProtocol(H11Protocol):
         return self.cycle is None or self.cycle.response_complete
 
     def _make_room(self) -> None:
-        """Abort the connection that has waited longest for its client, so that idle ones cannot fill all slots."""
+        """Free a slot in the server by aborting another HTTP connection, so that idle clients cannot fill all slots.
+
+        Of the connections that are idle or await more of a request body, the one silent for longest is aborted.
+        """
         others = (other for other in self.connections if isinstance(other, _TimeoutProtocol) and other is not self)
         waiting = [other for other in others if other._is_idle or other.cycle.more_body]
         if waiting:

@@ -43,7 +43,7 @@ def block_header_hash(header: common_pb2.BlockHeader) -> bytes:
 
 
 def block_data_hash(data: common_pb2.BlockData) -> bytes:
-    """Return SHA-256 over the concatenated envelopes."""
+    """Return the data hash for a block's header: the SHA-256 of its concatenated transaction envelopes."""
     return hashlib.sha256(b"".join(data.data)).digest()
 
 

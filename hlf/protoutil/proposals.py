@@ -33,7 +33,7 @@ def create_chaincode_proposal(
     nonce: bytes | None = None,
     is_init: bool = False,
 ) -> tuple[proposal_pb2.Proposal, str]:
-    """Return a proposal to call ``chaincode`` and its transaction id."""
+    """Build an unsigned proposal to call ``chaincode`` with these arguments, and return (proposal, transaction ID)."""
     for place, arg in enumerate(args):
         if not isinstance(arg, str | bytes):
             raise TypeError(
@@ -115,7 +115,10 @@ def proposal_response_payload(
 
 
 def endorse(payload: bytes, signer: Signer) -> proposal_response_pb2.Endorsement:
-    """Sign a proposal response payload followed by the endorser's own identity."""
+    """Return an `Endorsement`: the signer's identity and its signature of a proposal response payload.
+
+    The signature covers the payload concatenated with the serialised identity.
+    """
     endorser = signer.serialize()
     return proposal_response_pb2.Endorsement(endorser=endorser, signature=signer.sign(payload + endorser))
 

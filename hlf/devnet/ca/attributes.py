@@ -42,7 +42,7 @@ def registrar_attributes() -> tuple[Attribute, ...]:
 
 
 def standard_attributes(identity: str, kind: str, affiliation: str) -> tuple[Attribute, ...]:
-    """Return the attributes that every registered identity has in its certificate."""
+    """Return the enrolment ID, type and affiliation attributes, which every registered identity has."""
     values = {ENROLLMENT_ID: identity, TYPE: kind, AFFILIATION: affiliation}
     return tuple(Attribute(name, value, ecert=True) for name, value in values.items())
 
@@ -96,7 +96,7 @@ def for_certificate(
 def check_registration(
     requested: Sequence[Attribute], registrar: Mapping[str, str], existing: Mapping[str, str] | None = None
 ) -> None:
-    """Check that a registrar may give all the requested attributes.
+    """Check that a Fabric CA registrar may assign all the requested attributes to an identity.
 
     Args:
         requested: The attributes to assign.

@@ -75,15 +75,15 @@ class FabricCA:
             registry.add_affiliations(_AFFILIATIONS)
 
     def add_registrar(self, identity: str, secret: str) -> None:
-        """Register the first registrar, who may do everything, unless there is one already."""
+        """Register the CA's bootstrap registrar with all permissions, unless this enrolment ID already exists."""
         if self.registry.identity(identity) is None:
             given = attributes.standard_attributes(identity, "client", "") + attributes.registrar_attributes()
             self.registry.put_identity(RegisteredIdentity(identity, "client", "", given, max_enrollments=-1), secret)
 
     def adopt(self, identity: Identity) -> None:
-        """Register an identity whose certificate this authority issued outside the REST API.
+        """Record an identity and its certificate in the CA's database, if they were created without the REST API.
 
-        It has no secret: it can re-enrol with its certificate, and be revoked.
+        The identity gets no enrolment secret. It can still re-enrol with its certificate, and be revoked.
         """
         given = tuple(
             attributes.Attribute(name, value, ecert=True) for name, value in sorted(identity.attributes.items())
@@ -97,7 +97,10 @@ class FabricCA:
             self.registry.add_certificate(identity.common_name, identity.certificate)
 
     def on_revocation(self, listener: RevocationListener) -> None:
-        """Call ``listener`` with the whole revocation list: now, and from any thread after each revocation."""
+        """Register a callback that receives the CA's whole certificate revocation list, now and after each revocation.
+
+        The later calls may come from any thread.
+        """
         with self._announcing:
             self._listeners.append(listener)
             listener(self.crl())
@@ -135,7 +138,7 @@ class FabricCA:
         }
 
     def check_name(self, request: Request) -> None:
-        """Refuse a request that is addressed to another CA."""
+        """Reject a request with status 404 if its `ca` parameter or `caname` field names a CA other than this one."""
         name = request.query.get("ca") or request.text("caname") or self.name
         if name != self.name:
             raise RequestRefused(404, CA_NOT_FOUND, f"CA '{name}' does not exist")

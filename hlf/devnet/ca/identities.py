@@ -29,7 +29,7 @@ _CESSATION_OF_OPERATION = 5
 
 
 def register(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Register an identity; answer with the secret with which it enrols."""
+    """Handle `POST /register`: register a new identity with the CA, and return its enrolment secret."""
     request.require_body()
     ca.check_name(request)
     caller = ca.authenticate_token(request).identity

@@ -13,13 +13,13 @@ def is_registrar(caller: RegisteredIdentity) -> bool:
 
 
 def require(caller: RegisteredIdentity, attribute: str) -> None:
-    """Reject a CA request with status 403 unless the caller's named boolean attribute is true."""
+    """Reject a CA request with status 403 unless the caller has this attribute, such as `hf.Revoker`, set to true."""
     if not attributes.is_true(caller.values, attribute):
         raise not_authorized(f"'{attribute}' of {caller.id!r} is not true")
 
 
 def contains(caller: RegisteredIdentity, affiliation: str) -> bool:
-    """Return whether an affiliation is the caller's own or one of its descendants."""
+    """Return whether a Fabric CA affiliation, such as `org1.lab`, is the caller's affiliation or is below it."""
     own = caller.affiliation
     return not own or affiliation == own or affiliation.startswith(own + ".")
 

@@ -191,7 +191,7 @@ class Registry:
         )
 
     def certificates(self, conditions: Sequence[tuple[str, object]] = ()) -> list[IssuedCertificate]:
-        """Return the certificates that meet all conditions, such as ``("revoked > ?", 0)``."""
+        """Return the issued certificates that meet all (SQL condition, value) pairs, such as ``("revoked > ?", 0)``."""
         where = " AND ".join(condition for condition, _ in conditions) or "1"
         query = f"SELECT serial, aki, id, pem, expires, revoked FROM certificates WHERE {where} ORDER BY rowid"  # noqa: S608 -- conditions are ours, values are bound
         return [IssuedCertificate(*row) for row in self._execute_sql(query, [value for _, value in conditions])]
@@ -218,7 +218,7 @@ def serial_hex(serial: int) -> str:
 
 
 def authority_key_hex(certificate: x509.Certificate) -> str:
-    """Return the identifier of the key that signed the certificate."""
+    """Return a certificate's authority key identifier, which names its issuer's key, in hex without leading zeros."""
     identifier = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
     return (identifier or b"").hex().lstrip("0")
 

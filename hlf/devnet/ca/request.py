@@ -73,7 +73,7 @@ class Request:
         return self._typed_body_field(key, bool, False)
 
     def objects(self, key: str) -> list[dict[str, Any]] | None:
-        """Return a list of objects, or None if the body has no such key."""
+        """Return a field of the JSON body that is a list of objects, or None if the field is absent."""
         if key not in self.fields:
             return None
         values: list[Any] = self._typed_body_field(key, list, [])
@@ -89,7 +89,7 @@ class Request:
         return values
 
     def flag(self, key: str) -> bool:
-        """Return a boolean parameter of the query."""
+        """Return a boolean parameter of the URL's query string, rejecting any other value with status 400."""
         value = self.query.get(key, "").lower()
         if value not in _TRUE | _FALSE:
             raise RequestRefused(400, BAD_BODY, f"Failed to correctly parse value of '{key}' query parameter: {value}")

@@ -70,7 +70,7 @@ class CAServer:
         _log.info("%s listens on https://%s:%d", self._ca.name, self._address[0], self.port)
 
     async def stop(self) -> None:
-        """End the server; requests that run get a second to finish."""
+        """Stop the CA's HTTPS server. Requests in progress get a second to finish."""
         if self._server is None or self._task is None:
             return
         self._server.end()

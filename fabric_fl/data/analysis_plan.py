@@ -62,7 +62,7 @@ class Plan:
     def requires_answers(self) -> bool:
         """Return whether an organisation must answer all open questions about its table before it takes part.
 
-        Under a plan that has only the fields of earlier versions, open questions are only warnings.
+        If the analysis plan uses only fields that earlier releases of fabric-fl had, open questions are only warnings.
         """
         return bool(self.to_json().keys() - _EARLIER_FIELDS)
 

@@ -78,7 +78,9 @@ def _check_max_count(counted: Counts) -> None:
 
 
 def require_enough(table: Table, least: int, which: str = "complete ") -> None:
-    """Reject a table with fewer than `least` records. `which` is the adjective before "records" in the message.
+    """Raise `TableError` if a table has fewer than `least` records, the minimum for an organisation to take part.
+
+    `which` is the word that describes the records in the error message, with a trailing space.
 
     Raises:
         TableError: FL-DATA-TOO-FEW.

@@ -65,10 +65,11 @@ def read_identifiers(
 
 
 def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = None) -> tuple[int, Integers] | None:
-    """Return the kind of a table's patient ID column and the distinct hashes of its IDs, if it has such a column.
+    """Return how ID-like the header of a table's patient ID column is, and the distinct hashes of the column's IDs.
 
-    The kind is the result of `id_header_rank` for the column's header. The IDs come from the schema's `group`, or
-    else from a column of the file whose header suggests IDs. Without either, the result is None.
+    The first element is the header's `id_header_rank`, where 0 is most like an ID. The IDs come from the column that
+    the schema declares as `group`, or else from a column of the file whose header suggests IDs. The result is None if
+    there are no IDs.
 
     Args:
         data: The table's file or DataFrame. Cursors and packed tables cannot be read again.

@@ -236,9 +236,11 @@ def _format_cut_point(value: Fraction) -> str:
 
 
 def _validate_linked_schema(schema: Schema, crossing: LinkedLayout) -> None:
-    """Reject a linked analysis unless it has two to four parties, each of which contributes a column.
+    """Reject a linked analysis (vertical federated learning) unless it has two to four parties, each with a column.
 
-    A numeric column must have cut points, unless the task trusts numbers and the column has a `usual` range.
+    Each numeric column must also have cut points that divide it into categories, because a party that invents numbers
+    could learn individuals' outcomes. The exception is a column with a `usual` range in a task that says
+    `numbers: trusted`.
     """
     if not 2 <= len(crossing.parts) <= 4:
         raise CrossingFileError(f"{len(crossing.parts)} organisations provide columns; expected two to four")

@@ -17,7 +17,11 @@ _DATE_SUFFIXES = (".since", ".until")
 
 
 def mapping_targets(said: str) -> tuple[str, ...]:
-    """Split what a header is mapped to into its targets: one column, or dates, as in "age.until,stay.since"."""
+    """Split the right side of a `--column HEADER=COLUMN` option into the schema columns that the header supplies.
+
+    This is normally one name. A date can serve several durations: "age.until,stay.since" makes it the end date of `age`
+    and the start date of `stay`.
+    """
     parts = said.split(",")
     return tuple(parts) if all(part.endswith(_DATE_SUFFIXES) for part in parts) else (said,)
 
@@ -113,7 +117,11 @@ class ReadingOptions:
         return {key: meanings_of(key).get(answer, answer) for key, answer in self.answers.items()}
 
     def for_another_table(self, schema: Schema) -> ReadingOptions:
-        """Return the options to reuse for the owner's next table, without confirmations that held for this one only."""
+        """Return the reading options that can be reused for the owner's next table.
+
+        Answers about rows, and confirmations that a column is in the schema's unit, hold only for this table and are
+        dropped.
+        """
         own = {column.name: column.unit for column in schema.columns if isinstance(column, Number)}
         return replace(
             self,

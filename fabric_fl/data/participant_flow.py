@@ -120,7 +120,10 @@ class Flow(Sequence[tuple[str, int]]):
 
     @classmethod
     def not_recorded(cls, records: int, organisations: int, exclusions: Sequence[Exclusion] = ()) -> Self:
-        """Build a partial participant flow for an analysis by an earlier version, which counted fewer exclusions."""
+        """Build a participant flow marked as incomplete, for an analysis that ran on an earlier release of fabric-fl.
+
+        Those releases counted records rather than people, and did not count every exclusion.
+        """
         return cls(records, records, organisations, tuple(exclusions), is_recorded=False)
 
     @property
@@ -130,7 +133,7 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def available(self) -> int | None:
-        """Return about how many people the organisations' tables had; None if that was not recorded."""
+        """Return the approximate number of people in all tables before exclusions; None if it was not recorded."""
         return self.analysed + self.excluded if self.is_recorded else None
 
     @property
@@ -140,7 +143,7 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def summary(self) -> str:
-        """Return who is in the result, for a title: "420 of about 450 records of 3 organisations"."""
+        """Return the sample size as a phrase for a title, such as "420 of about 450 records of 3 organisations"."""
         of_all = f" of about {self.available:,}" if self.is_recorded and self.exclusions else ""
         if self.records == self.analysed:
             return f"{self.analysed:,}{of_all} {self._of_organisations}"
@@ -148,7 +151,10 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def sentence(self) -> str:
-        """Return who was excluded and why. It never says "nobody", because small counts are published as 0."""
+        """Return a sentence that says about how many people were excluded from the analysis, and why.
+
+        It never claims that nobody was excluded, because counts below ten can be published as 0.
+        """
         parts = [f"{each.people:,} {each.why}" for each in self.exclusions]
         if not self.is_recorded:
             return f"{NOT_RECORDED} It includes about {'; about '.join(parts)}." if parts else NOT_RECORDED
@@ -160,7 +166,10 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """Return the sentence on exclusions as a table's footnote; no note if an earlier version ran the analysis."""
+        """Return the footnotes for a result table: one sentence on how many people were excluded, and why.
+
+        There is no footnote if the analysis ran on an earlier release of fabric-fl, which did not count all exclusions.
+        """
         return (self.sentence,) if self.is_recorded else ()
 
     def limitation(self, outcome: str) -> str:
@@ -193,7 +202,10 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def lines(self) -> tuple[tuple[str, str], ...]:
-        """Return the participant flow table as (label, text) pairs. All counts but the last are marked "about"."""
+        """Return the rows of the participant flow table (people available, excluded, analysed) as (label, text) pairs.
+
+        All counts are rounded and marked "about", except the last, which is the exact number analysed.
+        """
         *rounded, (last, analysed) = self
         return (*((label, f"about {number:,}") for label, number in rounded), (last, f"{analysed:,}"))
 
@@ -276,12 +288,12 @@ class OwnFlow:
 
     @classmethod
     def from_json(cls, fields: Mapping[str, Any]) -> Self:
-        """Rebuild a flow from the output of `dataclasses.asdict`."""
+        """Rebuild an organisation's counts of analysed and excluded people from the output of `dataclasses.asdict`."""
         return cls(**{**fields, "exclusions": tuple(Exclusion(**each) for each in fields["exclusions"])})
 
     @property
     def available(self) -> int:
-        """Return how many people the table has."""
+        """Return the number of people in the organisation's table before exclusions: analysed plus excluded."""
         return self.analysed + sum(each.people for each in self.exclusions)
 
     @property
@@ -293,7 +305,10 @@ class OwnFlow:
         return f"{self.analysed:,} of your {self.available:,} patients are analysed. Excluded: {reasons}."
 
     def totals(self, chance: KeyedUniform) -> list[int]:
-        """Return the vector of participant flow counts that the organisation shares, with its exclusions rounded."""
+        """Return this organisation's counts of analysed and excluded people, as a vector to be summed with the others'.
+
+        Counts of excluded people are rounded at random, and most reasons with fewer than ten people are pooled.
+        """
         pooled = [each for each in self.exclusions if each.people < DEFAULT_MIN_COUNT and each.reason not in _PLANNED]
         small = sum(each.people for each in pooled)
         counts = [
@@ -318,7 +333,11 @@ def _exclusion_reasons(columns: Iterable[str], impossible: Iterable[str]) -> tup
 
 
 def _round_for_publication(count: int, label: str, uniform: KeyedUniform) -> int:
-    """Round a count at random and without bias, the same way each time. The result is never from 1 to 8."""
+    """Round a count of excluded people at random and without bias, so that publishing it reveals no individual.
+
+    A count below ten becomes 0 or 12, and any other a multiple of three, so the result is never from 1 to 8. The same
+    label and count always round the same way.
+    """
     if count >= DEFAULT_MIN_COUNT:
         return round_to_base_3(count, f"flow {label}", uniform)
     return _ROUNDED_UP * (uniform(f"flow {label}\n{count}") < count / _ROUNDED_UP)

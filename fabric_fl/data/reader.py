@@ -466,7 +466,7 @@ class _RowReader:
         self._wide = 0
 
     def run(self, about_sheets: Question | None) -> Examination:
-        """Parse all rows, settle the decimal mark and date order, and return the table with its problems and notes."""
+        """Parse all rows, choose the decimal mark and date order, and return the table with its problems and notes."""
         for numbers, rows in self._row_blocks():
             self._parse_and_add_rows(numbers, rows)
             self._drop_worse_formats(_MAX_EXTRA_MISFITS)
@@ -603,7 +603,10 @@ class _RowReader:
         return np.array([number for number, _ in kept], np.int64), [row for _, row in kept]
 
     def _parse_and_add_rows(self, numbers: Numbers, rows: RowBlock) -> None:
-        """Parse a block of rows, exclude those that are not records, and add the rest to each column's candidates."""
+        """Parse a batch of rows, skip those that are not records (such as totals), and store the values of the rest.
+
+        Each column's values are stored once for every decimal mark or date order that is still possible.
+        """
         taken: list[tuple[ColumnParser, Sequence[object], dict[str, Block]]] = []
         # Per row, the number of cells that are empty or invalid under every candidate format.
         unusable = np.zeros(len(numbers), np.int64)
@@ -636,7 +639,10 @@ class _RowReader:
         return later
 
     def _repeats_name(self, taken: Sequence[tuple[ColumnParser, Sequence[object], dict[str, Block]]]) -> Mask:
-        """Return a mask of the rows that repeat a column's header, which a catch-all level would accept as a value."""
+        """Return a mask of the rows that may be repeated header rows: their first parsed cell equals its header.
+
+        Parsing does not always reveal these rows, because a category with a catch-all level accepts any text.
+        """
         parser, cells, _ = next((each for each in taken if each[0].place is not None), taken[0])
         names = [self._header_row[position] for position in parser.place.positions.values()] if parser.place else []
         if isinstance(cells, TypedCells):
@@ -673,7 +679,10 @@ class _RowReader:
                     del parser.candidates[given_up]
 
     def _settle_year_first(self) -> None:
-        """Drop the year-first reading of dates like 24-01-30 if another order fits as well; ask if the two differ."""
+        """Choose the order for dates like 24-01-30, preferring year-last if it fits as well as year-first.
+
+        If the two orders give different values in a column, record a question to the table's owner.
+        """
         first, *others = self._possible[DATES]
         if YEAR_FIRST not in others:
             return
@@ -706,7 +715,10 @@ class _RowReader:
                 raise _ambiguity_error(parser.column.name, question)
 
     def _ask_meaning(self, parser: ColumnParser, meanings: Meanings, values: Integers) -> bool:
-        """Ask which of a column's unknown words mean yes and no. Return whether a question was asked."""
+        """Record a question to the table's owner about which unrecognised values of a yes-no column mean yes or no.
+
+        Return whether that question was recorded. Also report if `--missing` seems to have removed the yes or no value.
+        """
         if left_out := meanings.missing_answer_question():
             if parser.column.name == self._schema.target:
                 self._findings.problems.append(left_out)
@@ -819,7 +831,10 @@ def _is_large_text_file(layout: Layout) -> bool:
 
 
 def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
-    """Return the faster reader for a large text file; None if polars is not installed, or would not help."""
+    """Return a polars-based reader for a large text file; None if polars is not installed, or would not help.
+
+    Small files, files with one column and computers with little memory use Python's `csv` module instead.
+    """
     if layout.text is None or not _is_large_text_file(layout) or width < 2:
         return None
     if find_spec("polars") is None or portability.memory() < _TYPED_MEMORY:
@@ -834,7 +849,10 @@ def _normalise_cells_as_headers(row: Row) -> list[str]:
 
 
 def _takes_any_word(schema: Schema) -> bool:
-    """Return whether a category has a catch-all level, which would accept a wrongly decoded word."""
+    """Return whether a categorical column of the schema has a catch-all level (`*`) that accepts any text.
+
+    Such a level would silently accept text that was decoded with the wrong character encoding.
+    """
     return any(isinstance(column, Category) and "*" in words_of(column) for column in schema.columns)
 
 

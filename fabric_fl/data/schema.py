@@ -66,7 +66,7 @@ class Column:
 
     @property
     def cells(self) -> int:
-        """Return the number of bins in the column's histogram, without that of missing values."""
+        """Return the number of bins in the column's histogram, excluding the separate count of missing values."""
         return self.joins_rare + len(self.answers)
 
     def cells_of(self, values: npt.NDArray[np.int64]) -> npt.NDArray[np.int64]:
@@ -330,7 +330,7 @@ class Schema:
         return all(column.name != self.target for column in self.columns)
 
     def leaves_out(self, name: str) -> bool:
-        """Return whether `name` is the target column that this schema of records for prediction omits."""
+        """Return whether this schema is for records to predict, and `name` is the target column that they lack."""
         return self.is_for_prediction and name == self.target
 
     def column(self, name: str) -> Column:

@@ -212,7 +212,7 @@ def _parse_ratio_increment(place: Field) -> str:
 
 
 def _parse_join(place: Field, levels: tuple[Level, ...]) -> dict[str, str]:
-    """Parse `join`: for a level, the other level with which it is merged if it has too few records."""
+    """Parse a categorical column's `join` field, which maps a level to the level it merges into if it is too rare."""
     names = {level.name for level in levels}
     joined = {}
     for name, other in place.named(_TEXT, "the name of a level"):
@@ -274,7 +274,10 @@ def claim_headers(place: Field, column: Column, taken: dict[str, str]) -> None:
 
 
 def headers_of(column: Column) -> Iterator[str]:
-    """Yield every header under which a file may have a column itself, with and without a unit."""
+    """Yield every header that identifies a column in a file: its name and aliases, with and without each of its units.
+
+    Headers of the start and end dates from which a duration can be computed are not included.
+    """
     for name in (column.name, *column.aliases):
         yield name
         if isinstance(column, Number):

@@ -7,7 +7,10 @@ from typing import Any
 
 
 def is_table(data: Any) -> bool:
-    """Return whether data need a schema to be trained on: a file, a packed folder, a DataFrame or a cursor."""
+    """Return whether `data` is a source of tabular records: a file or folder path, a DataFrame or a database cursor.
+
+    Unlike arrays, such a source needs a schema before a model can be trained on it.
+    """
     return isinstance(data, str | Path) or is_frame(data) or is_cursor(data)
 
 

@@ -117,7 +117,7 @@ class DataSpec:
 
     @property
     def uncounted(self) -> DataSpec:
-        """A copy without counts, for the preliminary task in which organisations count their records."""
+        """A copy of the specification without column histograms, for the preliminary task that computes them."""
         return DataSpec(
             self.schema, policy=None if self.policy is None else Policy(self.policy.actions), plan=self.plan
         )

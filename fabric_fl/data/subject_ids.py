@@ -149,7 +149,10 @@ class GroupCells:
         return np.fromiter(map(self._known.__getitem__, cells), np.int64, len(cells))
 
     def read(self, seen: Sequence[Integers]) -> Block:
-        """Concatenate ID hashes from calls of `glance` into a `Block`. IDs that a spreadsheet rounded are invalid."""
+        """Concatenate the patient or machine ID hashes from the first pass, `glance`, into one `Block` of values.
+
+        A long numeric ID whose last digits a spreadsheet has rounded away is marked as invalid.
+        """
         prints = np.concatenate(seen)
         rounded = prints == _ROUNDED
         return Block(np.where(rounded, _MISSING_ID, prints), rounded) if rounded.any() else Block(prints)

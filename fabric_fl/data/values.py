@@ -41,7 +41,7 @@ class Block:
         return are_missing if are_missing.any() else None
 
     def without(self, rows: list[int]) -> Block:
-        """Return the block without the rows at these indices."""
+        """Return a copy of these parsed column values and their masks, without the rows at the indices `rows`."""
         misfits, outside, unclear = (
             None if part is None else np.delete(part, rows) for part in (self.misfits, self.outside, self.unclear)
         )

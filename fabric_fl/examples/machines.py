@@ -90,7 +90,7 @@ class History:
 
 
 def run(wear: float, rule: Rule, machines: int, days: int, seed: int | Sequence[int]) -> History:
-    """Simulate new machines for some days under a policy."""
+    """Simulate initially unworn machines under the maintenance policy `rule`; return the transitions and breakdowns."""
     random = np.random.default_rng(seed)
     worn, age, work = np.zeros(machines), np.zeros(machines), random.random(machines)
     steps, breakdowns = [], 0

@@ -15,7 +15,10 @@ from fl_chaincode.records import Task
 
 
 def require_counted(ledger: FLLedger, task: Task) -> None:
-    """Reject a task whose counts are not those that its organisations committed in the task of the initial counts.
+    """Check that the column histograms in a task's specification equal the result of its preliminary counting task.
+
+    The histograms determine how numeric columns are scaled. The check recomputes the digest of the counting task's
+    committed model from them. A task without histograms passes.
 
     Raises:
         DataError: The counts differ from the committed ones, or were never committed (FL-DATA-CONSTANTS).

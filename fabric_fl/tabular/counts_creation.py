@@ -21,10 +21,11 @@ from fabric_fl.tasks.taskgroup import Question, require_not_ended
 
 
 def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
-    """Return the draft with the combined initial counts and their scaling; None while counting is under way.
+    """Return a task draft completed with histograms of all organisations' columns; None until these are committed.
 
-    The first call creates the counting task. A draft is returned unchanged if it has no schema, is a linked analysis,
-    already has counts (as a copy of another task does), or has a schema that says how all numbers are scaled.
+    The histograms (initial counts) determine how numeric columns are standardised. They come from a preliminary
+    counting task, which the first call creates. A draft is returned unchanged if it has no schema, is a linked
+    analysis, already has counts (as a copy of another task does), or has a schema that says how all numbers are scaled.
 
     Raises:
         LedgerRefused: The contract refuses the counting task.
@@ -59,10 +60,11 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
 
 
 def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:
-    """Return whether counting can be skipped: a network needs only the scaling of numbers, and the schema gives it.
+    """Return whether a task can skip the preliminary task that computes histograms of all organisations' columns.
 
-    A schema without numbers needs no scaling. Such a schema's columns are still counted, for people to read, unless the
-    task promises differential privacy.
+    A neural network needs the histograms only to standardise numeric columns, so it can skip them if the schema gives
+    each such column a `usual` range. A schema without numeric columns needs no scaling. Its histograms are still
+    computed, for people to read, unless the task promises differential privacy.
     """
     if not kind_of(draft.spec["model"]["kind"]).metrics:
         return False

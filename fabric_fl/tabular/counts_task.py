@@ -55,7 +55,7 @@ def describe_counts(schema: Schema, version: int = 1) -> ModelDescription:
 def counting_spec(
     spec: Mapping[str, Any], model: Mapping[str, Any], schema: Schema, version: int = 1
 ) -> dict[str, Any]:
-    """Return the specification of the preliminary task that counts the columns for the task described by `spec`.
+    """Return the specification of a preliminary task that computes column histograms for the task in `spec`.
 
     Args:
         spec: The specification of the task whose data is counted.
@@ -74,9 +74,10 @@ def counting_spec(
 
 
 def totals_model(totals: list[int], organisations: int, *, masked: bool = False) -> ModelBlob:
-    """Return the model that `organisations` members commit when their counts add up to `totals`.
+    """Return the aggregated model that a counting task commits if its members' histogram counts add up to `totals`.
 
-    The mean of masked updates is itself quantised: a third of 10 is then 3.3330078125.
+    The model's weights are `totals` divided by the number of organisations. With secure aggregation (`masked`), this
+    mean is also quantised: a third of 10 is then 3.3330078125.
     """
     mean = np.array(totals, np.float64) / organisations
     if masked:
@@ -138,7 +139,7 @@ class CountsTrainer:
         return TrainResult(Tensors({name: -np.array(self._load_or_compute_counts(task), np.float64)}), 1)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Raise an error, because counts are not scored."""
+        """Raise `DataError`, because a task that only computes histograms has no model to evaluate."""
         raise DataError("counts are not scored", code="FL-DATA-HOLDOUT")
 
     def close(self) -> None:
@@ -174,7 +175,10 @@ class CountsTrainer:
 
 
 def version_of(architecture: str) -> int:
-    """Return a counting task's version from its model's architecture: 1 suppresses small counts, later ones round."""
+    """Return the version of the counting method, which a counting task stores in its model's architecture JSON.
+
+    Version 1 suppresses small histogram counts; later versions round every count at random.
+    """
     try:
         return int(json.loads(architecture).get("v", 1))
     except (ValueError, AttributeError, TypeError):
@@ -184,14 +188,16 @@ def version_of(architecture: str) -> int:
 def counts_to_send(
     table: OwnTable, schema: Schema, folder: Path, private: Path | None = None, version: int = 1
 ) -> tuple[Counts, bool]:
-    """Return the counts that a participant sends, and whether it has sent them before.
+    """Return an organisation's column histograms for a counting task, and whether they were sent before.
+
+    Histograms that were sent before are loaded from `folder` and not computed again.
 
     Args:
         table: The table to count, unless counts were sent before.
         schema: The schema of all organisations' tables.
         folder: The folder in which the organisation stores its counts.
         private: The organisation's private folder, whose key decides the random rounding.
-        version: The version of the counting task.
+        version: The counting method: 1 suppresses small counts, and later versions round all counts at random.
 
     Raises:
         TableError: The table does not fit, or has too few records.

@@ -102,7 +102,10 @@ class OwnTable:
         )
 
     def require_fitting(self, data: str) -> None:
-        """Refuse a table that does not fit a task's `data`, or has too few records.
+        """Raise unless the table matches a task's schema and has enough complete training records.
+
+        Args:
+            data: The JSON text of the task's `DataSpec`, which contains the schema.
 
         Raises:
             DataError: The table does not fit. The message says why.
@@ -117,9 +120,10 @@ class OwnTable:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
 
     def one_answer(self, data: str) -> str | None:
-        """Return the questions about the table that its owner should see before joining a task; None if none.
+        """Return the questions about the table that its owner should see before joining a task, one per line, or None.
 
-        These are the table's open questions, and whether all records really have the same outcome.
+        These are the unanswered questions from reading the table, and whether all records really have the same outcome.
+        `data` is the JSON text of the task's `DataSpec`. Linked analyses and reinforcement learning tasks give None.
 
         Raises:
             DataError: The table does not fit.
@@ -139,7 +143,10 @@ class OwnTable:
         )
 
     def require_readable(self, data: str) -> None:
-        """Refuse a table that does not have the columns of a task's `data`, whatever values its records lack.
+        """Raise unless the table can be read with a task's schema. Records with missing values are accepted.
+
+        Args:
+            data: The JSON text of the task's `DataSpec`, which contains the schema.
 
         Raises:
             DataError: The table does not fit. The message says why.
@@ -167,7 +174,9 @@ class OwnTable:
         return table, read_identifiers(self._data, table, headers, dates, self.reading)
 
     def patient_numbers(self, schema: Schema) -> tuple[int, Integers] | None:
-        """Return the kind and the fingerprints of the table's patient numbers; None if it has none.
+        """Return how ID-like the header of the patient ID column is, and its distinct hashed IDs; None without IDs.
+
+        The first element is the header's `id_header_rank`, where 0 is most like an ID. The result is cached per schema.
 
         Raises:
             TableError: The table does not fit.
@@ -215,10 +224,11 @@ class OwnTable:
         return self._parts
 
     def _as_first_read(self, whole: Table) -> Table:
-        """Return the table as read with the schema of its first split, so that the same records are held out again.
+        """Return the table re-read with the first schema that was used to split it into training and held-out records.
 
-        A table with a patient or machine ID is returned unchanged, because its held-out records are chosen by that ID
-        alone.
+        Held-out records are chosen by a hash of their values, so a schema with other columns would select other
+        records. `whole` is returned unchanged if no earlier schema fits, if the source cannot be read again, or if the
+        table has a patient or machine ID, because its held-out records are then chosen by that ID only.
         """
         can_read_again = isinstance(self._data, str | Path) or hasattr(self._data, "columns")  # a cursor is read once
         if self.first is None or whole.schema.group is not None or not can_read_again:

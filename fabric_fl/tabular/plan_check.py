@@ -48,7 +48,7 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
 
 
 def require_planned_model(task: Task) -> None:
-    """Reject a task whose model is not the one in its own plan.
+    """Reject a task whose model kind or options differ from those in the analysis plan that the task carries.
 
     Raises:
         PlanError: FL-PLAN-CHANGED.
@@ -64,13 +64,20 @@ def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
 
 
 def _counting_task(ledger: FLLedger, terms: DataSpec, task: Task) -> Task | None:
-    """Return this task's counting task, in which all organisations agreed to the plan; None if it has none."""
+    """Return the preliminary task that computed column histograms for `task`; None if there is none.
+
+    By taking part in that preliminary task, all organisations agreed to the analysis plan.
+    """
     counted = terms.counted or ""
     return ledger.find_task(counted) if counted and counted_task(counted) == name_of(task) else None
 
 
 def _changes(terms: DataSpec, before: Plan | None, task: Task, agreed: Task | None) -> Iterator[str]:
-    """Yield a phrase for each way in which a task differs from its approved analysis plan."""
+    """Yield a phrase for each way in which a task differs from its approved analysis plan.
+
+    `before` is the plan of `agreed`, the earlier task in which the organisations approved it. Without that task, only
+    the model is checked, against the plan in `terms`.
+    """
     plan = terms.plan
     if agreed is not None and plan != before:
         old, new = ({} if each is None else each.to_json() for each in (before, plan))
@@ -85,7 +92,7 @@ def _changes(terms: DataSpec, before: Plan | None, task: Task, agreed: Task | No
 
 
 def _is_planned(model: Mapping[str, Any], task: Task, terms: DataSpec) -> bool:
-    """Return whether a task has the model of its plan."""
+    """Return whether a task uses the model kind and options given in `model`, the entry from its analysis plan."""
     kind = str(model.get("kind"))
     if kind != task.model.kind.removeprefix("crossed-"):
         return False

@@ -30,7 +30,7 @@ def marked_rows_question(key: str, marked: int, rows: int) -> Question:
 
 
 def similar_sheets(layouts: Sequence[Layout]) -> list[Layout]:
-    """Return the sheet with most columns and those that have more than half of its columns, each once."""
+    """Return a workbook's widest sheet and every sheet that shares more than half of its headers, one layout each."""
     widest = set(_header_positions(headed_layout(layouts)[0]))
     like = [
         layout for layout in layouts if layout.sheet and len(widest & {*_header_positions(layout)}) * 2 > len(widest)

@@ -163,7 +163,11 @@ class _PreviewBuilder:
     def _earlier_date_mappings(
         self, said: ReadingOptions, known: Mapping[str, EarlierMapping]
     ) -> list[tuple[str, str]]:
-        """Return (header, target) for the start and end dates from which an earlier table's durations were computed."""
+        """Return the date columns from which an earlier table's durations were computed, to propose them for this one.
+
+        Each pair is a header and its role, such as ("Admitted", "stay.since"). A duration is skipped if the owner has
+        already mapped it or marked it absent, or if one of its headers is missing or in other use.
+        """
         settled = self._settled_columns(said)
         free = {header for header in self._own if self._chosen.get(header, SINCE).endswith((SINCE, UNTIL))}
         known_ends = []
@@ -299,7 +303,11 @@ class _PreviewBuilder:
         return OpenQuestion(f"means.{name}.{same}", text, why, options, name, f"{where}: expected {accepted(column)}")
 
     def _code_statistics(self, name: str, words: Sequence[str]) -> Sequence[Code]:
-        """Return how many people have each code of a yes-no column; for the outcome, also their median follow-up."""
+        """Return how many people have each cell text in `words`, such as 1 and 2, in the yes-no column `name`.
+
+        For the outcome column, their median follow-up time is added if the table has one. These statistics help the
+        table's owner to say which text means yes.
+        """
         own = self._own.get(self._headers.get(name, ""))
         counted = [Code(word, own.words[word] if own else 0) for word in words]
         times = [each for each in self._schema.columns if is_time(each) and self._is_mapped(each)]
@@ -397,7 +405,10 @@ def _mapping_from_legend(column: Column, header: str) -> EarlierMapping | None:
 
 
 def _with_proposals(said: ReadingOptions, proposed: Mapping[str, EarlierMapping], schema: Schema) -> ReadingOptions:
-    """Return the owner's reading options, completed by proposals from earlier tables and headers' legends."""
+    """Return the owner's reading options, with proposed units and meanings of values added where the owner gave none.
+
+    The proposals come from earlier tables, or from a legend in a header such as "Sex (1 = male, 2 = female)".
+    """
     units = ReadingOptions(units={name: each.unit for name, each in proposed.items() if each.unit})
     unanswered = {name: each for name, each in proposed.items() if name not in said.yes and name not in said.no}
     levels = {name: each.levels for name, each in proposed.items()}

@@ -95,7 +95,10 @@ def draft_part(data: Any, target: str | None, owner: str | None, options: Readin
 
 
 def _with_cuts(column: Mapping[str, Any], schema: SchemaDraft) -> dict[str, Any]:
-    """Return a numeric column with cut points at its quartiles. The target gets a `usual` range instead."""
+    """Return a drafted column's definition with `cuts` added, which divide a numeric column at its quartiles.
+
+    A numeric target gets a `usual` range between its outer quartiles instead. Other kinds of column are unchanged.
+    """
     fields = dict(column)
     if fields["kind"] != "number":
         return fields

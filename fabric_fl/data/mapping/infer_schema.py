@@ -257,7 +257,7 @@ def draft_schema(
 
 
 def _stand_in_column(fields: Mapping[str, Any]) -> Column:
-    """Return a stand-in for a drafted column, with only the fields that determine its headers."""
+    """Build a minimal `Column` from a drafted definition, only to list the headers that the column would match."""
     if fields["kind"] != "number":
         return YesNo(fields["name"])
     return Number(fields["name"], unit=fields.get("unit"), units=dict.fromkeys(fields.get("units", ()), "1"))
@@ -559,7 +559,10 @@ def _quartiles(numbers: Numbers) -> list[str]:
 
 
 def _outer_range(numbers: Numbers) -> tuple[str, str]:
-    """Return a range that holds the numbers with a margin. A few extreme outliers are taken for mistakes."""
+    """Return a proposed plausible range for a column, as text: round limits that enclose 0 and the numbers.
+
+    The limits leave a margin beyond the numbers, except that a few extreme outliers are ignored as likely mistakes.
+    """
 
     def outwards(share: float, end: Decimal) -> str:
         """Return 1.5 times the magnitude of a range's `end`, rounded up to 1, 2 or 5 times a power of ten.
@@ -744,7 +747,11 @@ def _are_consecutive_integers(numbers: Numbers) -> bool:
 
 
 def _decimals(numbers: Numbers) -> int:
-    """Return how many decimals nearly all of the numbers have; programs write some with all digits of a fraction."""
+    """Return the number of decimal places to propose for a column: enough for 99% of its numbers.
+
+    Computed values such as 0.333333333333 have more digits than anyone would type. For these, the result is the fewest
+    places (1 to 9) that divide the interquartile range into at least 1,000 steps.
+    """
     lengths: Counter[int] = Counter()
     for number, count in numbers.items():
         lengths[max(0, -int(number.normalize().as_tuple().exponent))] += count

@@ -30,10 +30,10 @@ def by_kind(fields: Mapping[str, str]) -> dict[str, dict[str, str]]:
 
 
 def apply_replies(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
-    """Return a table's reading options, updated with the answers in a submitted form. Other options are kept.
+    """Return a table's reading options, updated with the answers in a submitted web form. Other options are kept.
 
     Raises:
-        FabricFLError: A field has a value that no page offers.
+        FabricFLError: A field has a value that the form does not offer.
     """
     given = by_kind(fields)
     reading = _with_sources(before, given)
@@ -67,10 +67,10 @@ def apply_replies(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingO
 
 
 def apply_preview_replies(preview: TablePreview, before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
-    """Return a table's reading options, updated from a preview form that shows the source of every column.
+    """Return a table's reading options, updated from the web form that matches its headers to the schema's columns.
 
-    A confident match that the user left unchanged is stored, so that the answers about a column stay with its header.
-    An unchanged guess remains a guess.
+    A confident automatic match that the user left unchanged is stored, so that the answers about a column stay with its
+    header. An uncertain match that the user left unchanged is not stored, and so remains unconfirmed.
     """
     sure = {line.header: line.name for line in preview.lines if line.header and line.state != CHECK}
     shown = {(f"column.{line.name}", preview.source(line)) for line in preview.lines}
@@ -112,9 +112,10 @@ def _without_reply(reading: ReadingOptions, reply: str) -> ReadingOptions:
 
 
 def _with_sources(before: ReadingOptions, given: Mapping[str, Mapping[str, str]]) -> ReadingOptions:
-    """Return reading options with the header or dates that a form chose as the source of each column.
+    """Return reading options updated with the user's choice, in a web form, of where each schema column is read from.
 
-    A column whose source changes loses the other answers about it.
+    The choice is one header of the table, two date columns for a duration, or that the table lacks the column. If it
+    changes, the earlier answers about that column, such as its unit, are dropped.
     """
     sources: dict[str, dict[str, str]] = {}  # By column, the mapping of each header.
     for role in ("since", "until"):

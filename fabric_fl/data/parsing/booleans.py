@@ -64,9 +64,10 @@ class Meanings:
 
     @property
     def opposite(self) -> int | None:
-        """Infer 1 (yes) or 0 (no) for a column's only unknown value, as the opposite of all its other values.
+        """Infer 1 (yes) or 0 (no) for a yes-no column's only unrecognised value, as the opposite of its other values.
 
-        Return None if the owner's answers do not imply a meaning.
+        For example, if the table's owner says that "dead" means yes, then "alive" means no. Return None if the owner's
+        answers do not imply a meaning.
         """
         # The owner's words are from another file, or misspelt.
         if self.known and not self.known.keys() & self.said.keys():
@@ -85,7 +86,7 @@ class Meanings:
         return np.where(values == OTHER, meaning, values).astype(values.dtype)
 
     def note(self) -> str | None:
-        """Return a note on the meaning that was inferred for the unknown word; None if none was inferred."""
+        """Return a note that a yes-no column's one unrecognised value was inferred to mean yes or no; None if not."""
         if self.opposite is None:
             return None
         said, other = ("no", "yes") if self.opposite else ("yes", "no")
@@ -94,7 +95,10 @@ class Meanings:
         return f"{self.name}: {' and '.join(self.said)} means {said}, and {left} means {other}"
 
     def question(self) -> Problem | None:
-        """Return the question which of a column's values mean yes; None if all are known or look like typing errors."""
+        """Return a problem that asks the table's owner which of a yes-no column's values mean yes.
+
+        The result is None if every value has a known or inferred meaning, or the others look like typing errors.
+        """
         answers = {*self.known.values()}
         if self.said:
             return self._yes_no_problem(self.unknown, "yes or no?") if self.unknown and self.opposite is None else None
@@ -107,7 +111,11 @@ class Meanings:
         return None
 
     def missing_answer_question(self) -> Problem | None:
-        """Return a question if `--missing` names a word of the column and all others mean the same; else None."""
+        """Return a problem that asks which value means yes, if `--missing` seems to have removed the yes or no value.
+
+        That is so if the option names a value of this yes-no column, and the remaining values all mean yes or all mean
+        no. Otherwise, or if the table's owner has already explained the values, the result is None.
+        """
         if self.said or self.unknown or not self.left_out or len({*self.known.values()}) != 1:
             return None
         words = sorted([*self.known, *self.left_out][-2:])

@@ -44,7 +44,10 @@ class WordCells:
         return {word: None if code == _MISSING else code for word, code in codes.items()}
 
     def glance(self, cells: Sequence[object]) -> Integers:
-        """Look up the integer code of each cell. This first pass runs while the cells are still in the CPU cache."""
+        """Return the integer code of each cell of a yes-no or categorical column, for `read` to combine later.
+
+        This first pass runs on a few rows at a time, while their cells are still in the CPU cache.
+        """
         if isinstance(cells, TypedCells):
             words, places = cells.words()
             return self.glance(words)[places]
@@ -92,7 +95,7 @@ def missing_words(column: Column, everywhere: Iterable[str]) -> frozenset[str]:
 
 
 def is_code(word: str) -> bool:
-    """Return whether a word is an integer code, whose meaning is only a convention."""
+    """Return whether a cell's text is an integer, such as 1 or 2, and so does not itself say which answer it codes."""
     return word.lstrip("-").isdecimal()
 
 

@@ -35,7 +35,10 @@ class Code:
 
     @property
     def hint(self) -> str:
-        """Return the code's count and median follow-up as a hint for the table's owner."""
+        """Return a phrase that helps a table's owner to decide whether this value of a yes-no column means yes.
+
+        It gives the number of people with the value and, if known, their median follow-up; "" if none were counted.
+        """
         if not self.count:
             return ""
         people = f"{self.count:,} {'person' if self.count == 1 else 'people'}"
@@ -46,7 +49,9 @@ class Code:
 
 
 def codes_of(table: Table, name: str, time: str = "") -> tuple[Code, ...]:
-    """Return the codes of a column, each with its count and median follow-up.
+    """Return each coded value of a column, such as 1 and 2, with its number of records and their median follow-up time.
+
+    These statistics help a table's owner to say which value means that the event occurred.
 
     Args:
         table: A table in whose schema the column is a category, with its codes as levels.

@@ -60,7 +60,10 @@ class ColumnCandidate:
         return self.misfits + self.outside
 
     def add(self, block: Block, rows: npt.NDArray[np.int64], cells: Sequence[object]) -> None:
-        """Append a block of parsed values, and count its valid, invalid and implausible cells."""
+        """Append parsed values of consecutive rows, and count the non-missing, invalid and implausible cells.
+
+        The first invalid cells and their row numbers are kept for error messages.
+        """
         self.parts.add(block.values)
         if self.different is not None:
             self.different.update(cells.words()[0] if isinstance(cells, TypedCells) else cells)
@@ -217,7 +220,9 @@ class ColumnParser:
         return Problem.in_cell(row, name, cell, reader.fault(cell, reading))
 
     def questions(self, values: Integers | None) -> Iterator[Question | None]:
-        """Yield the questions that remain about the column although its cells are valid.
+        """Yield questions to the table's owner about cells that parse but may be misread; None for a check that passes.
+
+        The questions concern swapped days and months, percentages, units, and codes such as 999 for a missing value.
 
         Args:
             values: All the column's values; None to skip checks of their distribution, as in records for prediction.
@@ -237,7 +242,10 @@ class ColumnParser:
             yield unit_question(self.column, values)
 
     def doubt(self, values: Integers) -> str | None:
-        """Return a warning if a column's values are atypical for their stated unit, which may be an earlier table's."""
+        """Return a warning if the column's values are atypical for the unit that its owner specified; otherwise None.
+
+        The unit can be wrong because it may have been carried over from the options for an earlier table.
+        """
         sentence = atypical(self.column, values) if self._unit and isinstance(self.column, Number) else None
         return sentence and f"{sentence}. Check that they are really in {self._unit}"
 

@@ -141,7 +141,10 @@ class HeaderFinder:
         return Header(places, twice, tuple(unused))
 
     def _with_units(self, row: Row, unused: Sequence[int], settled: set[str]) -> Iterator[tuple[int, str, str]]:
-        """Yield position, column and unit of headers that add a unit in any spelling to a name, as "Age (mois)"."""
+        """Yield (position, schema column name, unit) for each unmatched header that is a column's name plus a unit.
+
+        The unit may be in any known language, as in "Age (mois)". Columns named in `settled` are skipped.
+        """
         for position in unused:
             name, written = split_ending(str(row[position]))
             for column_name, role in self._names.get(heading(name), ()) if written else ():
@@ -317,7 +320,10 @@ def header_variants(layout: Layout) -> list[Layout]:
 
 
 def _are_labels(row: Row, header: Row, records: Sequence[Row]) -> bool:
-    """Return whether the row below a header holds longer labels: phrases above numeric columns, and no value."""
+    """Return whether the row below a header holds descriptive column labels rather than the first record.
+
+    It must have phrases above columns of numbers or dates, and no cell that looks like a data value.
+    """
     words = [*map(word_of, row)]
     if len(row) != len(header) or not all(words) or any(map(is_number, words)) or words == [*map(word_of, header)]:
         return False
@@ -348,7 +354,10 @@ def _with_two_header_rows(layout: Layout) -> Layout | None:
 
 
 def _joined_names(top: Row, bottom: Row, records: Sequence[Row]) -> list[str] | None:
-    """Return the names that two rows give together; None if they are not the two rows of a header."""
+    """Merge a two-row header into one name per column; return None if the rows do not look like such a header.
+
+    A name in the top row can span several columns: "Glucose" above "month 6" gives "Glucose month 6".
+    """
     width = max(len(top), len(bottom))
     upper, lower = ([*map(_cell_as_header_name, row), *[""] * (width - len(row))] for row in (top, bottom))
     pairs = list(zip(upper, lower, strict=True))

@@ -146,7 +146,11 @@ class NumberCells:
         return FirstPass(numbers, POINT in text or COMMA in text)
 
     def _quantities(self, cells: Sequence[object]) -> Floats | None:
-        """Return the numbers of a workbook's cells that share a number format with a unit, in the column's unit."""
+        """Convert workbook cells that all show the same unit, such as 70 "kg", to floats in the column's default unit.
+
+        The default unit is the one assumed for cells without a unit. The result is None if this fast path does not
+        apply, for example because units are mixed; the cells are then parsed one at a time.
+        """
         given = [cell for cell in cells if isinstance(cell, Quantity)]
         units = {cell.unit for cell in given}
         if len(units) != 1 or len(given) + cells.count("") < len(cells) or self._answers:
@@ -162,7 +166,10 @@ class NumberCells:
         return word_of(cell) in self._missing
 
     def with_units(self, cells: Sequence[object], units: Sequence[object]) -> list[object]:
-        """Return cells together with the units that another column gives them."""
+        """Pair each numeric cell with its unit from a separate column, as a `Quantity`.
+
+        Empty cells, and cells whose unit is the one already assumed for the column, are returned unchanged.
+        """
         words = {unit: word_of(unit) for unit in set(units)}
         own = {unit for unit, word in words.items() if self._conversion(word) == (self._zero, self._factor)}
         self.units.update(words[unit] for unit in own)
@@ -171,12 +178,12 @@ class NumberCells:
 
     @property
     def has_units(self) -> bool:
-        """Whether cells name a unit that the schema knows, in their text or beside it."""
+        """Whether any cell read so far had a convertible unit, in its text, its number format or a unit column."""
         return any(self._conversions.values())
 
     @property
     def is_converted(self) -> bool:
-        """Whether some cells name a known unit that differs from the unit assumed for bare numbers."""
+        """Whether some cells needed conversion because they name a unit other than that of the cells without a unit."""
         return any(each not in (None, (self._zero, self._factor)) for each in self._conversions.values())
 
     def can_convert(self, unit: str) -> bool:
@@ -213,11 +220,17 @@ class NumberCells:
         return Fraction(0), Fraction(1, 1 if is_shown else 100)
 
     def _is_too_coarse_for_fractions(self) -> bool:
-        """Return whether the column has no unit, fewer than two decimals and a maximum above 1, so 46% must be 46."""
+        """Return whether the column is unsuited to fractions such as 0.46, so a cell "46%" must be read as 46.
+
+        That is so if the column has no unit, fewer than two decimals and a maximum above 1.
+        """
         return self._column.unit is None and self._column.decimals < 2 and self._high > self._step
 
     def percent_question(self) -> Question | None:
-        """Return the question whether 46% means 46 or 0.46, if cells have per cent and the schema allows both."""
+        """Return a question that asks the table's owner whether a cell "46%" means 46 or 0.46.
+
+        The result is None if no cell has a % sign, the owner has answered, or the schema allows only one reading.
+        """
         if (
             not self._has_percent
             or PERCENT in self._answers
@@ -229,7 +242,10 @@ class NumberCells:
         return Question.of(f"{self._column.name}:{PERCENT}", text, assumed="fraction")
 
     def read(self, cells: Sequence[object], mark: str, seen: FirstPass) -> Block:
-        """Parse the cells with this decimal mark. `seen` is the result of `glance` for the same cells."""
+        """Parse numeric cells with the decimal mark `mark` into fixed-point values, with masks of invalid cells.
+
+        `seen` is the result of the fast first pass, `glance`, over the same cells.
+        """
         numbers = seen.numbers
         if seen.marked and mark == COMMA and isinstance(cells, TypedCells):
             numbers = self._parse_typed_cells(cells, mark)
@@ -284,7 +300,7 @@ class NumberCells:
         return value
 
     def _note_currency(self, currency: str) -> None:
-        """Note a currency in a column without a unit. The reader asks if there are several."""
+        """Record a currency found in a column that has no unit, so that a mix of currencies can be reported later."""
         if not any(can_be_same(currency, unit) for unit in self.units):
             self.units.add(currency)
 
@@ -334,7 +350,7 @@ class NumberCells:
         return "is not a number"
 
     def fits(self, unit: str) -> bool:
-        """Return whether nearly all numbers seen would be plausible in this unit."""
+        """Return whether 95% of the sampled numbers would be in the column's plausible range if they were in `unit`."""
         zero, factor = self._units[unit]
         values = np.rint((np.array(self.seen) - float(zero)) * float(factor * self._step))
         return bool(len(values)) and bool(np.mean((values >= self._low) & (values <= self._high)) >= 0.95)
@@ -428,7 +444,10 @@ class NumberCells:
         return replace(block, rounded=np.array(changed)) if changed else block
 
     def _build_block(self, values: Floats, given: Mask, misfits: Mask | None, outside: Mask, numbers: Floats) -> Block:
-        """Build a `Block` in which implausible values are missing. Keep a sample of the numbers to guess their unit."""
+        """Return parsed values as a `Block` of integers, in which those outside the plausible range are set to missing.
+
+        If there are such values, a sample of `numbers` is kept, so that the column's real unit can be guessed later.
+        """
         if not outside.any():
             return Block(self._to_integer_array(values, given), misfits)
         if len(self.seen) < _CACHE_SIZE:
@@ -555,7 +574,7 @@ def is_number(word: str) -> bool:
 
 
 def _typed_numbers(cells: Sequence[object]) -> Floats | None:
-    """Return the numbers of a workbook's cells that are numbers or empty; None where others are among them."""
+    """Convert workbook cells to floats, with NaN for empty cells; return None if any other cell is not a number."""
     kinds = set(map(type, cells))
     if kinds <= {int, float}:
         return np.array(cells, np.float64)

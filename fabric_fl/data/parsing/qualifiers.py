@@ -58,9 +58,9 @@ class Qualifiers:
         self._cells: dict[int, set[object]] = {position: set() for position in sorted(watched)}
 
     def applied(self, name: str) -> dict[str, tuple[int, str]]:
-        """Return the unit, sign and comparison columns that the owner has applied to the numeric column `name`.
+        """Return the other columns that, by the owner's answers, give the unit, sign or < and > of the column `name`.
 
-        The result maps each kind of qualifier to that column's position and the owner's answer.
+        The result maps `UNITS`, `SIGNS` or `LIMITS` to the position of that other column and the owner's answer.
         """
         return {
             kind: (position, answer)
@@ -91,7 +91,11 @@ class Qualifiers:
         return not words or any(word in _SIGNS or is_unit(word) or find_unit(word, units) for word in words)
 
     def questions(self) -> Iterator[Question]:
-        """Yield a question for each unused column that has units, currencies, signs or comparisons."""
+        """Yield a question to the table's owner for each column outside the schema that may qualify a numeric column.
+
+        Such a column holds units, currencies, debit and credit signs, or comparisons such as <. The question asks
+        whether to apply them to the numbers.
+        """
         for position, cells in self._cells.items():
             words, header = {*map(word_of, cells)} - {""}, self._names[position]
             for kind, what, fits in (
@@ -144,7 +148,10 @@ def with_signs(
 
 
 def without_limits(cells: Sequence[object], comparisons: Sequence[object]) -> list[object]:
-    """Blank each cell that a column of comparisons marks with a sign such as < or >, since it is only a bound."""
+    """Return a numeric column's cells, with "" for each number that is only a bound, such as a detection limit.
+
+    `comparisons` is a second column of the same rows, in which a sign such as < or > marks a number as a bound.
+    """
     bounds = {each for each in set(comparisons) if word_of(each) in _BOUNDS}
     return ["" if each in bounds else cell for cell, each in zip(cells, comparisons, strict=True)]
 
@@ -181,9 +188,10 @@ def _are_other_units(words: set[str], column: Number) -> bool:
 
 
 def _are_signs(words: set[str], column: Number) -> bool:
-    """Return whether a column's distinct values are a pair of opposite signs, such as debit and credit.
+    """Return whether a column's distinct values, `words`, are a pair of opposite signs, such as debit and credit.
 
-    Single characters count only for money or a column that can be negative: they may be grades or test results.
+    `column` is the numeric column to which the signs would apply. Single characters such as + and - may be grades or
+    test results, so they count only if that column holds money or can be negative.
     """
     may_be_signed = is_currency(column.unit or "") or column.bounds[0] < 0
     pair = words - (NOTHING - {"-"})

@@ -161,7 +161,7 @@ def without_unit(header: str) -> str:
 
 
 def split_ending(header: str) -> tuple[str, str | None]:
-    """Return a header without the unit that ends it, with or without brackets, and that unit.
+    """Split a header into the column's name and a trailing unit, bracketed or not; the unit is None if there is none.
 
     "Age in months" and "followup_days" end with a unit. "Cigarettes per day" and "Dead at 30 days" do not.
     """

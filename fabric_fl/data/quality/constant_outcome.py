@@ -10,7 +10,10 @@ from fabric_fl.data.values import missing_in
 
 
 def constant_outcome_question(table: Table) -> str | None:
-    """Return a question to the table's owner if all records have the same target value; else None."""
+    """Return a question to the table's owner if all records have the same outcome; otherwise None.
+
+    A constant outcome suggests that only cases, or only non-cases, were exported. Very small tables are not checked.
+    """
     schema = table.schema
     if schema.is_for_prediction:
         return None

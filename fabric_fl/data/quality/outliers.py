@@ -25,13 +25,15 @@ _NEIGHBOURS, _PEAK = 5, 5  # A code is `_PEAK` times as frequent as each of `_NE
 def code_questions(
     column: Number, values: Integers, steps_of: Callable[[str], int | None], answered: Collection[str]
 ) -> Iterator[Question]:
-    """Yield a question for each number such as 999 that is far from all other values, or is far more frequent.
+    """Yield a question to the table's owner for each number, such as 999, that may be a code for a missing value.
+
+    A common missing-value code is suspect if it is far from all other values, or is far more frequent.
 
     Args:
         column: The column's definition in the schema.
-        values: The column's values, in steps of the last decimal.
-        steps_of: Returns the value that a number in the file gives.
-        answered: The codes about which the table's owner has answered.
+        values: The column's values as fixed-point integers: each value times 10**decimals.
+        steps_of: Converts a number's text, as written in the file, to such an integer.
+        answered: The codes about which the table's owner has already answered.
     """
     sample = _sample(values)
     if len(sample) < DEFAULT_MIN_COUNT:
@@ -76,7 +78,10 @@ def typical_range(column: Number, values: Integers) -> tuple[float, float] | Non
 
 
 def atypical(column: Number, values: Integers) -> str | None:
-    """Return a sentence if a column's typical values are wholly outside the schema's `usual`; None otherwise."""
+    """Return a warning if the middle two thirds of a column's values lie wholly outside its `usual` range; else None.
+
+    The `usual` range is the one in which the schema expects two thirds of the values.
+    """
     own = typical_range(column, values)
     if column.usual is None or own is None or (own[0] <= float(column.usual[1]) and own[1] >= float(column.usual[0])):
         return None
@@ -85,7 +90,10 @@ def atypical(column: Number, values: Integers) -> str | None:
 
 
 def unit_question(column: Number, values: Integers) -> Question | None:
-    """Return the question in which unit a column is, if its values are atypical. The likeliest unit comes first."""
+    """Return a question that asks a table's owner for a column's unit if its values are atypical; otherwise None.
+
+    The choices are the units that can be converted, with the likeliest first.
+    """
     if (compared := atypical(column, values)) is None:
         return None
     own, usual = (sum(map(float, ends or ())) / 2 for ends in (typical_range(column, values), column.usual))

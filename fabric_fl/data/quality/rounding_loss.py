@@ -27,7 +27,7 @@ class RoundingLoss:
     kept: list[npt.NDArray[np.float64]] = field(default_factory=list)
 
     def add(self, values: npt.NDArray[np.float64]) -> None:
-        """Count values that rounding has changed, and keep the first ones as a sample."""
+        """Count further values that rounding to the column's decimals has changed, and keep the first as a sample."""
         if self.count < _SAMPLE_SIZE:
             self.kept.append(values)
         self.count += len(values)
@@ -58,7 +58,10 @@ class RoundingLoss:
 
 
 def _extra_decimals_needed(values: npt.NDArray[np.float64], spread: float) -> int:
-    """Return how many more decimals nearly all of the values have, or need to be distinguished."""
+    """Return how many more decimal places (1 to 9) a column needs so that rounding loses little information.
+
+    They suffice if 99% of `values` are then exact, or if the column's `spread` covers enough distinct steps.
+    """
     for more in range(1, 9):
         finer = values * 10.0**more
         if np.mean(np.abs(finer - np.rint(finer)) < 1e-4) >= 0.99 or spread * 10.0**more >= _ENOUGH_STEPS:

@@ -100,7 +100,10 @@ class RowAccount:
         self._regular.count += len(regular)
 
     def report(self, findings: Findings) -> None:
-        """Add notes and questions about excluded, wrongly joined and uneven rows to `findings`."""
+        """Add notes and questions about irregular rows to `findings`, for the table's owner.
+
+        They cover rows that were skipped, joined by stray quotation marks, above the header, or of unusual length.
+        """
         if self._joined.count and QUOTED_ROWS not in self._answers:
             text = (
                 f"In {self._joined}, quotation marks join {self._swallowed:,} lines that look like records. This "

@@ -119,8 +119,9 @@ class RowGrain:
         self._backwards: list[int] = []
 
     def add(self, rows: RowBlock, is_record: Mask, numbers: Indices, hashes: Hasher | None = None) -> None:
-        """Collect row hashes, patient IDs and frequencies from a block, to detect duplicates, visits and counts.
+        """Collect row hashes, patient IDs and frequencies from the next rows, to find out what one row represents.
 
+        They later reveal duplicate rows, several visits per patient, or rows that each stand for many records.
         `numbers` are the row numbers of the records. `hashes`, if given, hashes the rows in place of Python's `hash`.
         """
 

@@ -101,7 +101,7 @@ class Comparison:
 
     @classmethod
     def kept(cls, private: Path, task: str) -> Self | None:
-        """Return the organisation's last comparison for a task; None where there is none that can be read."""
+        """Load the saved comparison of a task's federated model with the local model; None if missing or unreadable."""
         try:
             record = json.loads((private / task / _FILE).read_text(encoding="utf-8"))
             return cls(**record | {name: Scored(**record[name]) for name in ("common", "own", "usual")})
@@ -118,7 +118,7 @@ def compare(
     own: ModelBlob | Ridge,
     private: Path | None = None,
 ) -> Comparison:
-    """Compare two models on the records that the trainer holds out.
+    """Compare the federated model with a model trained only on local data, on the trainer's held-out records.
 
     Args:
         trainer: The organisation's trainer, which must have `holdout_answers`.
@@ -211,7 +211,7 @@ def _auc(holdout: HoldoutPredictions, predicted: Float64) -> float | None:
 
 
 def _baseline_label(holdout: HoldoutPredictions, terms: DataSpec | None) -> str:
-    """Return the trivial baseline's prediction in words."""
+    """Describe what the constant baseline predicts for every record: "the average", or its class in quotation marks."""
     if not holdout.classes:
         return "the average"
     guess = holdout.guess[0]

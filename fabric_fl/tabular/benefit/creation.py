@@ -44,11 +44,12 @@ def ensure_benefit_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task 
 
 
 def why_no_benefit(ledger: FLLedger, task: Task) -> str:
-    """Return a sentence that says why a task's combined benefit must not be computed; "" if it may be.
+    """Return a sentence that says why a task's federated model cannot be compared with all local models; else "".
 
-    This prevents a differencing attack. Organisations hold out the same records for each task. So a total of five
-    organisations, minus a total of three of them, reveals how many records the other two have held out, and their own
-    models' errors. Each of the two can subtract its own part, and read the other's.
+    That comparison (the combined benefit) publishes held-out errors summed over all organisations. It is rejected if
+    its task ID would be too long, or if it would allow a differencing attack. Organisations hold out the same records
+    for each task. So a total of five organisations, minus a total of three of them, reveals how many records the other
+    two have held out, and their local models' errors. Each of the two can subtract its own sums, and read the other's.
 
     Args:
         ledger: The ledger, which is only read.

@@ -111,7 +111,10 @@ class HoldoutPredictions:
         return bool((self.truth.sum(axis=1) == 1).all())
 
     def differences(self) -> Differences:
-        """Return the paired sums of the three models' squared errors, from which the comparison is made."""
+        """Return held-out error sums for a paired comparison of the local model, federated model and constant guess.
+
+        The errors are squared errors. For classification, the result also counts each one's correct predictions.
+        """
         own, common, guess = (
             ((predicted - self.truth) ** 2).sum(axis=1) for predicted in (self.own, self.common, self.guess)
         )

@@ -95,9 +95,10 @@ def _fit_ridge(x: Array, y: Array, *, classes: bool) -> Array:
 def train_local_baseline(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> ModelBlob | Ridge:
-    """Train the task's network or a ridge regression on local data, whichever is better in cross-validation.
+    """Train a model on this organisation's data only, as the baseline with which the federated model is compared.
 
-    The arguments are those of `train_local_model`. Without a table it is the network.
+    It is the task's network or a ridge regression, whichever is better in cross-validation. If the data is not a table,
+    it is always the network. The arguments are those of `train_local_model`.
     """
     ridge = _better_ridge(trainer, task, name, msp_id, initial, times)
     return train_local_model(trainer, task, name, msp_id, initial, times) if ridge is None else ridge

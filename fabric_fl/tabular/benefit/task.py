@@ -65,17 +65,17 @@ def allows_benefit(task: Task) -> bool:
 
 
 def initial_model() -> bytes:
-    """Return the initial model of a benefit task: an encoded vector of zeros."""
+    """Return the encoded all-zero initial model of the task that sums federated and local models' held-out errors."""
     return encode(_zero_model())
 
 
 def _zero_model() -> ModelBlob:
-    """Return a model of zeros, with room for the digits of the summed held-out errors."""
+    """Return an all-zero model whose one tensor has an element for each digit of the encoded held-out error sums."""
     return ModelBlob(Tensors.in_order([("sums", np.zeros(_COUNT * _WIDTH, np.float32))]))
 
 
 def benefit_spec(task: Task, number: int) -> dict[str, Any]:
-    """Return the specification, for tasks:Create, of the benefit task that evaluates one of a task's models.
+    """Return the specification, for tasks:Create, of a follow-up task that compares a federated model with local ones.
 
     Args:
         task: The finished task.
@@ -99,9 +99,10 @@ def evaluated_model(benefit_task: Task) -> int:
 
 
 def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions | None, held: Table | None) -> str:
-    """Compute and save an organisation's held-out error sums for the common and its local model, before sending.
+    """Compute and save the held-out error sums that an organisation will send to compare federated and local models.
 
-    Return a notice for its staff, or "".
+    Sums that are already saved are kept. Zeros are saved if too few held-out people can be used without revealing
+    individuals. Return a notice for the organisation's staff about unused records, or "".
 
     Args:
         private: The organisation's private folder.
@@ -153,7 +154,7 @@ class BenefitTrainer:
         self._load_saved_sums(task)
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """Return 1: all organisations' sums weigh the same."""
+        """Return 1 as the update's aggregation weight, so that all organisations' error sums are weighted equally."""
         return 1
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
@@ -164,7 +165,7 @@ class BenefitTrainer:
         return TrainResult(Tensors({name: -encoding.digits(totals, _WIDTH, secret)}), 1)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Return nothing: sums are not scored."""
+        """Return no metrics: a task that only sums held-out errors has no model to evaluate."""
         return {}
 
     def close(self) -> None:
@@ -184,7 +185,9 @@ class BenefitTrainer:
 
 
 def differences_of(task: TrainingTask, model: ModelBlob) -> Differences:
-    """Decode the combined totals of all organisations from a benefit task's committed model.
+    """Return the models' held-out errors, summed over all organisations, from the result of a benefit task.
+
+    A benefit task compares the federated model with local models. Its committed `model` encodes the sums as weights.
 
     Raises:
         StudyError: Nothing was committed yet (FL-MODEL-EMPTY).
@@ -195,7 +198,11 @@ def differences_of(task: TrainingTask, model: ModelBlob) -> Differences:
 
 
 def benefit_report(task: TrainingTask, model: ModelBlob) -> Report:
-    """Return the combined benefit of the common model as a report with a table."""
+    """Return a report that compares the federated model with local models and a constant prediction.
+
+    Its table has the mean squared error and any accuracy of each, over all organisations' held-out records. `model` is
+    the committed result of the follow-up task that summed these errors.
+    """
     sums = differences_of(task, model)
     organisations = int(json.loads(task.architecture)["organisations"])
     if not sums.records:
@@ -215,7 +222,7 @@ def benefit_report(task: TrainingTask, model: ModelBlob) -> Report:
 
 
 def sentence(sums: Differences, organisations: int) -> str:
-    """Return a sentence that says how much the common model's error differs from that of the own models."""
+    """Return a sentence that compares the federated model's held-out error with that of organisations' local models."""
     comparison = sums.sentence("those of their own models", "records")
     return f"{sums.records:,.0f} held-out records of {organisations} organisations: {comparison}"
 

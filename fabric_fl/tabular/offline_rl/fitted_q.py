@@ -128,7 +128,7 @@ class LogTrainer:
         return NumpyTrainer(examples, examples if held_out else None)
 
     def _reward(self, task: TrainingTask, model: ModelBlob) -> float:
-        """Return the mean reward of ten episodes, whose seeds are always the same."""
+        """Return the mean total reward of the model's greedy policy over ten Gymnasium episodes with fixed seeds."""
 
         def act(state: Array) -> int:
             """Return the number of the action that the learned policy chooses in a state."""
@@ -153,7 +153,10 @@ class ActionTable(OwnTable):
         self._actions = log.action
 
     def require_fitting(self, data: str) -> None:
-        """Refuse a task that learns from tables, or a log that does not fit or is too short.
+        """Raise unless the task is one of reinforcement learning, and the log has enough transitions with its actions.
+
+        Args:
+            data: The JSON text of the task's `DataSpec`, which lists the possible actions.
 
         Raises:
             DataError: The task or the log does not fit. The message says why.
@@ -229,7 +232,10 @@ def _unknown_action_message(actions: Array, known: int) -> tuple[str, str]:
 
 
 def _require_scale(log: Log, policy: Policy) -> None:
-    """Refuse rewards that are much larger than the task's scale: no network learns them."""
+    """Raise `DataError` if the log's mean absolute reward is far above the task's `scale`, the typical reward size.
+
+    A network cannot learn from rewards that remain so large after scaling.
+    """
     mean = float(np.abs(log.reward).mean())
     factor = mean / float(policy.scale)
     if factor > _MAX_MEAN_REWARD:

@@ -19,7 +19,9 @@ from fabric_fl.tabular.offline_rl.transitions import Log
 
 
 def terms_of(task: TrainingTask) -> tuple[DataSpec, Policy]:
-    """Return a task's data specification, which has the count of each action, and its policy.
+    """Return the `DataSpec` of a reinforcement learning task, and its `Policy`, which defines the possible actions.
+
+    The `DataSpec` includes how often each action occurs in the organisations' logs.
 
     Raises:
         ModelError: The task has no policy.
@@ -36,7 +38,10 @@ def terms_of(task: TrainingTask) -> tuple[DataSpec, Policy]:
 
 @lru_cache(maxsize=8)
 def _cached_spec(data: str) -> DataSpec:
-    """Parse a task's `data`. It is cached, because every round needs the same one."""
+    """Return the `DataSpec` (schema, counts and possible actions) parsed from the JSON text in a task's `data` field.
+
+    The result is cached, because every round of the task needs it.
+    """
     return DataSpec.from_text(data)
 
 

@@ -53,7 +53,7 @@ class Log(NamedTuple):
         return cls(**_validate_log_arrays(arrays))
 
     def take(self, chosen: npt.NDArray[np.bool_]) -> Log:
-        """Return the steps that a mask selects."""
+        """Return a log with only the transitions that the mask `chosen` selects."""
         return Log(*(part[chosen] for part in self))
 
 

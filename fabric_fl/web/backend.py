@@ -141,7 +141,7 @@ class Members(Protocol):
         ...
 
     def unanswered(self, motions: Iterable[Motion]) -> Sequence[MembershipProposal]:
-        """Return the received requests to join for which none of the given ledger motions exists yet."""
+        """Return the requests to join the network that have arrived but are not yet the subject of any of `motions`."""
         ...
 
     def question(self, who: str) -> MembershipProposal:
@@ -203,7 +203,7 @@ class Organisation(Protocol):
         ...
 
     def compared(self, task: str) -> str:
-        """Return a sentence on how a task's common model compares with this organisation's own; "" if not compared."""
+        """Return a sentence comparing a task's federated model with a locally trained one; "" if not compared."""
         ...
 
     @property
@@ -212,7 +212,7 @@ class Organisation(Protocol):
         ...
 
     def devices(self) -> Devices:
-        """Return the organisation's devices."""
+        """Return the state of the devices that train on the organisation's behalf in cross-device learning."""
         ...
 
     def decline(self, task: str) -> str:

@@ -73,7 +73,10 @@ def coded(text: str) -> Markup:
 
 
 def measured(metrics: Mapping[str, int]) -> dict[str, str]:
-    """Format a settled round's metrics as text by name, with more decimals the more held-out records there were."""
+    """Format a round's metrics, given in millionths, as text by metric name.
+
+    The more held-out records the metrics were measured on, the more decimals are shown.
+    """
     return {name: figure(value, decimals(examples_in(metrics))) for name, value in metric_values(metrics).items()}
 
 

@@ -140,7 +140,8 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
 def _without_trial_p_values(table: Table, plan: Plan) -> Table:
     """Remove the p-values from a table of baseline characteristics (Table 1) if it compares randomised groups.
 
-    CONSORT allows no such tests, even if the table's own task had no plan.
+    CONSORT advises against such tests. `plan`, the plan of the paper's main analysis, says whether the groups were
+    randomised, because the task that computed this table may have no plan.
     """
     if not plan.trial or table.header[-1] != "p" or not table.header[1].startswith(f"{plan.about}: "):
         return table
@@ -184,7 +185,7 @@ class _AnalysisLookup:
         return datetime.datetime.fromtimestamp(self.written_ms(key) / 1000, datetime.UTC).date()
 
     def described(self, task: Task, report: Report) -> PaperText:
-        """Return the `PaperText` that words an analysis's result, methods and limitations for a manuscript."""
+        """Return the `PaperText` object that writes a manuscript's text on an analysis's result, methods and limits."""
         head = self.head(task)
         analysis = analysis_in(task) or Undescribed(task.model.kind, {}, DataSpec.from_text(task.data or ""))
         return PaperText(
@@ -203,15 +204,15 @@ class _AnalysisLookup:
         return self._validities.of(Question.of(self._ledger, task))
 
     def head(self, task: Task) -> Head:
-        """Return a task's head record from the ledger, which has its status and its newest model."""
+        """Return a task's `Head`: the ledger record with its status, and the number and digest of its newest model."""
         return Head.from_json(self._ledger.record(Head.key_of(task.id)))
 
     def companions(self, task: Task) -> Iterator[tuple[Task, int]]:
-        """Return the other analyses whose tables belong in this one's paper, such as its baseline characteristics.
+        """Return the other analyses whose tables belong in a task's manuscript, such as baseline characteristics.
 
-        Each analysis is the newest of its kind with the same columns and organisations. Those of other questions are
-        left out if they were withdrawn or replaced. Each is paired with the number `Analysis.companion`, whose sign
-        places its table before or after the main table.
+        Each is the newest analysis of its kind with the same columns and organisations as the task. An analysis that
+        belongs to another question is left out if it was withdrawn or replaced. Each is paired with the number
+        `Analysis.companion`, whose sign places its table before or after the main table.
         """
         newest: dict[str, tuple[Task, int]] = {}
         others = [other for other in self._ledger.tasks() if other.id != task.id and other.trainers == task.trainers]
@@ -226,7 +227,10 @@ class _AnalysisLookup:
         return iter(newest.values())
 
     def earlier(self, task: Task) -> Iterator[Task]:
-        """Yield the analyses created before a task that share an organisation with it and have received an update."""
+        """Yield the earlier analyses that have used the table of one of a task's organisations, to name in its paper.
+
+        An analysis counts if it was created before the task, shares a trainer with it, and has a published update.
+        """
         created = self.written_ms(Task.key_of(task.id))
         for other in self._ledger.tasks():
             if other.id == task.id or other.data is None or not set(other.trainers) & set(task.trainers):
@@ -250,7 +254,11 @@ def _schema_columns_as_json(task: Task) -> list[Any]:
 def _other_analyses_sentences(
     studies: _AnalysisLookup, task: Task, companions: Sequence[Task], tables: Sequence[Table]
 ) -> Iterator[str]:
-    """Yield sentences for a paper on tables that come from other analyses, and on earlier analyses of the data."""
+    """Yield a manuscript's sentences about other analyses than the one that it reports.
+
+    They say which of its tables come from other analyses, and how many earlier analyses have used the same
+    organisations' data, with the same outcome or another.
+    """
     numbers = {table.name: number for number, table in enumerate(tables, 1)}
     for other in companions:
         number = numbers[f"{other.model.kind}-{other.id}"]

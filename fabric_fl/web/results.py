@@ -100,7 +100,7 @@ class Results:
         return Result(summary, report, curves, benefit, problem, is_unreachable)
 
     def compared(self, task: str) -> str:
-        """Return a sentence on how a task's common model compares with this organisation's own; "" if not compared."""
+        """Return a sentence comparing a task's federated model with a locally trained one; "" if not compared."""
         return "" if self.organisation is None else self.organisation.compared(task)
 
     def not_created(self, question: str) -> str:

@@ -35,7 +35,11 @@ class OwnWork:
 
 
 def own_work(workspace: Workspace | None, jobs: JobStore | None) -> OwnWork:
-    """Return for which questions this organisation has started a job, awaits an approval, has declined or is stuck."""
+    """Return this organisation's local state for each question, as sets of question names.
+
+    The sets hold the questions for which it has started a job, those whose approval request is pending, those with a
+    job that an approver has declined, and those whose job has stopped and needs a person's attention.
+    """
     if workspace is None:
         return OwnWork()
     approvals = Approvals(workspace)
@@ -72,7 +76,7 @@ class View:
         return mirrored_ledger(self.snapshot, self.caller)
 
     def line(self, question: Question) -> QuestionLine:
-        """Return the summary of a question that pages show: its name, text, progress, validity and dates."""
+        """Return what pages show about an analyst's question: its name, text, progress, dates and result validity."""
         return question_line(self.snapshot, self.ledger, question, self._validities.of(question))
 
     @cached_property

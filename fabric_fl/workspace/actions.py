@@ -281,7 +281,7 @@ def continue_task(
 
 
 def elect(ledger: FLLedger, task: str, validators: Sequence[str], q: int) -> ActionResult[Election]:
-    """Vote, as a task's validator, on which organisations validate it from the next round on, and their quorum `q`."""
+    """Vote, as a validator, to replace a task's validators by `validators`, with quorum `q`, from the next round on."""
     record = ledger.elect(task, ledger.electorate(task).term, validators, q)
     present = ledger.electorate(task)
     same = sum((given.validators, given.q) == (record.validators, record.q) for given in present.votes)
@@ -359,15 +359,17 @@ def declare(
     *,
     in_subprocess: bool = False,
 ) -> ActionResult[Declaration]:
-    """Declare on the ledger that a data file may be used for a purpose. Only its digest and example count are sent.
+    """Declare on the ledger that a data file may be used for a purpose, in the sense of the GDPR.
+
+    Of the file, only a digest and the number of examples are published.
 
     Args:
         connection: The connection of the organisation that owns the data.
         purpose: The purpose, as tasks name it.
         data: A table, a packed folder, or an .npz file with x and y.
-        last_round: The last round of any task that may use the data; None for no limit.
-        reading: The table's reading options, such as its sheet.
-        private: The organisation's private folder, which has the key of the digest.
+        last_round: The highest round number in which any task may use the data; None for no limit.
+        reading: The options for parsing the table, such as its sheet.
+        private: The organisation's private folder, which holds the secret key with which the digest is computed.
         in_subprocess: Whether to read the table in a separate process, as a web server must.
     """
     from fabric_fl.tasks.declarations import count_examples, declare_data, is_plain
@@ -436,7 +438,9 @@ def revoke(ledger: FLLedger, purpose: str, number: int) -> ActionResult[Declarat
 def set_budget(
     connection: OrganisationConnection, purpose: str, epsilon: str, delta: str | None = None
 ) -> ActionResult[Budget]:
-    """Set the privacy budget (epsilon, delta) of all training for a purpose. What is spent stays spent.
+    """Set the organisation's differential privacy budget (epsilon, delta) for all training with one declared purpose.
+
+    Changing the budget does not reset the amount that was already spent.
 
     Args:
         connection: The connection of the organisation whose budget is set.

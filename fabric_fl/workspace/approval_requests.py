@@ -68,7 +68,9 @@ class RunInputs:
         return [(status.st_ino, status.st_ctime_ns) for status in statuses]
 
     def require_unchanged(self, stamps: list[tuple[int, int]]) -> None:
-        """Raise if a data file has changed since `stamps` were taken, as what was read may not be what was hashed.
+        """Raise if the data or holdout file has changed since the method `stamps` returned the given value.
+
+        After such a change, the data that were read might differ from those whose digest was computed for the approval.
 
         Raises:
             ApprovalMissing: The data has changed.
@@ -253,7 +255,7 @@ def has_holdout(arrays: Path) -> bool:
 
 
 def _is_table(data: Path) -> bool:
-    """Return whether a data path is a table or a packed folder, and not a file of numpy arrays."""
+    """Return whether a data path is a table file or a folder, and not a file of NumPy arrays."""
     return data.is_dir() or not holds_arrays(data)
 
 

@@ -70,12 +70,15 @@ class ApprovalDigests:
 
 
 def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
-    """Return the digest that ties an approval to a task: of its plan for an analysis, otherwise of the whole task.
+    """Return the SHA-256 digest that identifies what an approver approves about a task.
+
+    For an analysis with a plan, it covers the data specification (with the plan, but without the initial counts and
+    scaling), the trainers and the masking. For any other task, it covers the whole task record.
 
     Args:
         task: The task.
-        is_first_formula: Whether to use the formula of earlier versions, to recognise their approvals. That formula
-            hashes the plan of a training task too, and ignores the number of masked groups.
+        is_first_formula: Whether to compute the digest as earlier releases did, to recognise their approvals. They
+            treated a training task with a plan like an analysis, and ignored the number of masking groups.
     """
     terms = json.loads(task.data) if task.data else {}
     if "plan" not in terms or not (is_first_formula or _is_analysis(task)):
@@ -132,7 +135,11 @@ class Statement:
         return tuple(changed) or ("Some values, in as many records.",)
 
     def _comparable_sentences(self) -> Iterator[str]:
-        """Yield the approval text's sentences without record counts, so that two versions can be compared."""
+        """Yield the sentences of this approval text, to find what differs from the text of an earlier approval.
+
+        Numbers in the sentences about data that stay in the organisation are replaced by "…", so that a changed number
+        of records does not make a sentence count as new.
+        """
         yield from (*self.plan, *self.match, *self.leaves, *self.known, *self.earlier)
         yield from (re.sub(r"\d+(?:\s\d{3})*", "…", text) for text in self.stays)
         yield from (f"{who}: {what}" for who, what in self.learn)
@@ -356,7 +363,10 @@ def _what_members_learn(task: Task, preview: DisclosurePreview | None) -> Iterat
 def _who_could_learn_what(
     task: Task, learnt: Sequence[tuple[str, str]], preview: DisclosurePreview | None
 ) -> Iterator[tuple[str, str]]:
-    """Yield (who, what they could learn) for one member, colluding members, a patient's acquaintance and outsiders."""
+    """Yield (recipient, sentences) that tell an approver what others could learn from the organisation's data.
+
+    The recipients are a single member, colluding members, a person who knows a patient, and outsiders.
+    """
     yield OTHERS, " ".join(_capitalise_and_add_full_stop(clause) for who, clause in learnt if who == SINGLE)
     few = [] if preview is None else preview.small_groups
     small = ""

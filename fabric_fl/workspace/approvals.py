@@ -100,7 +100,10 @@ class ApprovalRequest:
 
     @property
     def digest(self) -> str:
-        """The HMAC-SHA256, in hex, of the text to approve and the digests it covers. Joining puts it on the ledger."""
+        """The HMAC-SHA256, in hex, that identifies this request: of its text and its plan, options and table digests.
+
+        The organisation records it on the ledger when it joins the task, to show which approval it acted on.
+        """
         page = json.dumps([asdict(self.statement), asdict(self.basis)], sort_keys=True, ensure_ascii=False)
         return hmac.new(bytes.fromhex(self.secret), page.encode(), hashlib.sha256).hexdigest()
 
@@ -108,23 +111,25 @@ class ApprovalRequest:
         """Return the WebAuthn challenge that an approver's passkey signs to approve exactly this request.
 
         Args:
-            number: A random number of this approval.
-            newer: Whether newer exports are approved, too.
+            number: A nonce that makes the signature unique.
+            newer: Whether the approval also covers newer exports of the same table.
         """
         lines = ["fabric-fl approval", self.digest, self.task, number, *["newer exports"] * newer]
         return hashlib.sha256("\n".join(lines).encode()).digest()
 
     def is_about(self, task: Task) -> bool:
-        """Return whether this request was made for the given task, by comparing the digests of their plans.
+        """Return whether this approval request was made for the given task as it is now, by comparing plan digests.
 
-        Requests from earlier versions, which have no `hands`, are compared by the digest formula of those versions.
+        A request stored by an earlier release has no list of preparers (`hands`), and is compared using that release's
+        digest formula.
         """
         return self.basis.plan == plan_digest(task, is_first_formula=not self.hands)
 
     def involves(self, who: Actor) -> Actor | None:
-        """Return a person who prepared this request and may be `who`; None if `who` is independent of it.
+        """Return the preparer of this approval request who is, or could log in as, `who`; None if there is none.
 
-        This enforces the two-person rule. A person who made the invitation link of `who` could be acting as `who`.
+        This enforces the two-person rule: the approver must not have prepared the request. A preparer who made the
+        invitation link of `who` could have used that link, and so could log in as `who`.
         """
         return next((hand for hand in self.hands or (Actor(self.by),) if who.may_be(hand)), None)
 
@@ -154,9 +159,10 @@ class Decision:
     proof: Mapping[str, str] | None = None
 
     def covers(self, basis: ApprovalDigests, export: TableSketch | None = None) -> bool:
-        """Return whether this is an approval of the given plan, parsing options and table, or of an older export.
+        """Return whether this decision is an approval that applies to the given plan, parsing options and table.
 
-        An older export of the table counts only if the approver has also approved newer ones.
+        `basis` has the digests of those three things. The table may also be a newer export of the approved table, as
+        recognised from the row hashes in `export`, but only if the approver has also approved newer exports.
         """
         approved, earlier = self.asked.basis, self.asked.export
         is_newer = self.newer and export is not None and earlier is not None and export.continues(earlier)
@@ -204,7 +210,10 @@ class Approvals:
         contributors: Iterable[Actor] = (),
         export: TableSketch | None = None,
     ) -> ApprovalRequest:
-        """Store a request for an approver to approve a task's disclosure text; it replaces the earlier request."""
+        """Store and return a request that an approver approve what the organisation would disclose in a task.
+
+        `statement` is the text that the approver reads. The request replaces any earlier one for the task.
+        """
         requester, known = Actor.of(by), self.latest_request(task)
         involved = [*contributors, requester]
         if known is not None and known.basis.table == basis.table:  # asking again does not remove anyone
@@ -256,7 +265,10 @@ class Approvals:
         )
 
     def approval_for(self, task: str, basis: ApprovalDigests) -> Decision | None:
-        """Return the approval in force for exactly these digests of plan, options and table; None without one."""
+        """Return the approval in force that covers exactly this plan, these parsing options and this table, or None.
+
+        `basis` has the digests of those three things.
+        """
         consent = self.consent(task, is_needed=True, is_covered=lambda each: each.covers(basis))
         return consent.decision if consent.allows else None
 
@@ -351,10 +363,11 @@ class Approvals:
         return [each.name for each in self._approvers_with_passkey() if request.involves(each) is None]
 
     def objection(self, request: ApprovalRequest, who: Actor, how: str) -> ApprovalError | None:
-        """Return why a person cannot approve a request; None if they can.
+        """Return the error that forbids `who` to approve a request under the two-person rule; None if they may.
 
-        A person who approves with a certificate or on paper may approve their own request only while no other approver
-        has a passkey. An approver counts as another even if this person made their invitation link.
+        A person who helped to prepare the request, or whose invitation link was made by such a person, may never
+        approve it with a passkey. They may approve it with a certificate or on paper only while all approvers with a
+        passkey are among its preparers. For this last condition, it does not matter who made an approver's link.
         """
         hand, others = request.involves(who), self.approvers(request)
         hands = request.hands or (Actor(request.by),)
@@ -443,7 +456,7 @@ class Approvals:
         return request
 
     def is_decided(self, request: ApprovalRequest) -> bool:
-        """Return whether an approver's latest decision on the task is about this very approval request."""
+        """Return whether an approver has decided on this approval request, with no later decision on the task since."""
         newest = next(iter(self.decisions(request.task)), None)
         return newest is not None and newest.asked.digest == request.digest
 

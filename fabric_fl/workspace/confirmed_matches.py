@@ -35,9 +35,10 @@ class ConfirmedMatch:
         return self._workspace.jobs / f"{self._name}.confirmed"
 
     def save(self, table: Path, schema: Schema, reading: ReadingOptions) -> None:
-        """Save a table's confirmed column mapping and parsing options, with the table's headers and digest.
+        """Save a table's confirmed column mapping and parsing options, so that the user need not give them again.
 
-        Answers that concern only this file, such as those about its hidden rows, are not reused for another table.
+        The table's headers and digest are saved too, to recognise it later. Options that concern only this file, such
+        as how to treat a spreadsheet's hidden rows, are not reused for another table.
         """
         fields = {
             "headers": _sorted_table_headers(table, reading),
@@ -52,7 +53,10 @@ class ConfirmedMatch:
         self._file.unlink(missing_ok=True)
 
     def complete(self, table: Path, given: ReadingOptions) -> ReadingOptions:
-        """Return the `given` parsing options with the saved ones added; unchanged if the table has other headers."""
+        """Return the `given` options for parsing a table, merged with those that the user confirmed earlier.
+
+        `given` is returned unchanged if nothing was saved, or if this table's headers differ from the saved ones.
+        """
         with suppress(OSError, ValueError, KeyError, TypeError, FabricFLError):  # Reading the table names its faults.
             fields = json.loads(self._file.read_text(encoding="utf-8"))
             other = _merge_reading_options(reading_of(fields["other"]), given)
@@ -72,7 +76,8 @@ def _sorted_table_headers(table: Path, reading: ReadingOptions) -> list[str]:
 def _merge_reading_options(confirmed: ReadingOptions, given: ReadingOptions) -> ReadingOptions:
     """Merge the saved options for parsing a table with newly given ones, which take precedence.
 
-    A column that is now mapped to another header loses all that was saved about it.
+    If the new options map a schema column to a different header, or mark it as absent, the saved options for that
+    column are discarded.
     """
     moved = {
         column_of(meaning)

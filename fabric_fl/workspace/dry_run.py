@@ -25,9 +25,10 @@ if TYPE_CHECKING:
 
 
 def planned_kind(task: Task) -> str:
-    """Return a task's kind of model or, for a task of initial counts, the kind that its plan says will follow.
+    """Return the kind of model that a task computes or, if it only collects initial counts, that its main task will.
 
-    If the plan names none, or there is no plan, this is the task's own kind.
+    The main task's kind is read from the plan. If there is no plan, or it names no kind, the task's own kind is
+    returned.
     """
     plan = DataSpec.from_text(task.data).plan if task.data and task.model.kind == COUNTS else None
     return task.model.kind if plan is None else str(plan.model.get("kind", COUNTS))
@@ -36,15 +37,15 @@ def planned_kind(task: Task) -> str:
 def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, private: Path) -> list[SelectedRecords]:
     """Dry-run a question's analyses on the local table, and return the records that each of them would use.
 
-    Each analysis computes its first round's totals, so that errors show now. Nothing is sent.
+    Each analysis computes its first round's totals, so that errors show before joining. Nothing is sent.
 
     Args:
-        task: The analysis, also before it is on the ledger, or the task with its initial counts.
+        task: The analysis's task, which need not be on the ledger yet, or the task that collects its initial counts.
         terms: The task's data specification.
         counts: The organisation's initial counts. They stand in for the other organisations' counts until those are
             known.
         table: The organisation's table.
-        private: The organisation's private folder. No analysis is recorded there as begun.
+        private: The organisation's private folder. The dry run does not record there that an analysis has begun.
 
     Raises:
         FabricFLError: An analysis fails on this table, as it later would in `participant run`.

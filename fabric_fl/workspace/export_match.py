@@ -44,7 +44,11 @@ class TableSketch:
         return cls(rows.total(), tuple(heapq.nsmallest(_SAMPLE, hashes)))
 
     def continues(self, earlier: TableSketch) -> bool:
-        """Return whether this table has most rows of an earlier export unchanged, and is at most twice as long."""
+        """Return whether this table looks like a newer export of the table that `earlier` describes.
+
+        It must contain more than half of the earlier table's sampled rows unchanged, and have at most twice as many
+        rows.
+        """
         if not self.sample or self.rows > _GROWTH * earlier.rows:
             return False
         comparable = [each for each in earlier.sample if self.rows <= _SAMPLE or each <= self.sample[-1]]

@@ -44,7 +44,8 @@ class ChoiceStore:
     def of(self, task: str) -> TableChoice:
         """Return the table and parsing options that a user chose for a task.
 
-        If none were saved, return a choice without a table that has only the remembered words for missing values.
+        If none were saved, the result has no table, and its only option is the list of cell texts, such as "n/a", that
+        meant a missing value in an earlier table.
         """
         with suppress(OSError, ValueError, KeyError, TypeError):
             fields = json.loads(self._choice_file(task).read_text(encoding="utf-8"))
@@ -91,13 +92,16 @@ class ChoiceStore:
 
     @property
     def missing_words(self) -> tuple[str, ...]:
-        """Return the words that meant a missing value in the last table."""
+        """The cell texts, such as "n/a", that were last saved as meaning a missing value, to propose for new tables."""
         with suppress(OSError, ValueError, TypeError):
             return tuple(map(str, json.loads((self._workspace.root / _MISSING_WORDS_FILE).read_text(encoding="utf-8"))))
         return ()
 
     def remember_missing_words(self, reading: ReadingOptions) -> None:
-        """Remember the missing-value words for later tables, except those with digits, which may be values there."""
+        """Save the cell texts that mean a missing value, such as "n/a", to propose them for later tables.
+
+        Texts with digits, such as "99", are not saved, because they may be real values in another table.
+        """
         _write_private_json(
             self._workspace.root / _MISSING_WORDS_FILE, [word for word in reading.missing if not re.search(r"\d", word)]
         )
@@ -108,7 +112,7 @@ class ChoiceStore:
 
 
 def _words_for_column(given: Mapping[str, str | Sequence[str]], name: str) -> list[str]:
-    """Return the words that a mapping lists for a column, such as those that mean yes, always as a list."""
+    """Return a column's entry in `given`, such as its cell texts that mean yes, as a list even if it is one string."""
     words = given.get(name, ())
     return [words] if isinstance(words, str) else list(words)
 

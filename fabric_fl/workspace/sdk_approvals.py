@@ -32,9 +32,10 @@ def require_no_refusal(profile: Path, question: str) -> None:
 def approval_of(
     profile: Path, task: Task, table: OwnTable | None, given: str | None, warn: Callable[[str], None]
 ) -> str | None:
-    """Check that a Python program may join a task, and return the approval's digest to record on the ledger.
+    """Check that a Python program that uses the SDK may join a task in an organisation that requires approvals.
 
-    This is for an organisation that requires approvals.
+    Return the approval's digest, to be recorded on the ledger on joining. If the organisation's settings let programs
+    take part without an approval and there is none, warn, notify the approvers and return `given`.
 
     Args:
         profile: The organisation's folder.
@@ -67,9 +68,10 @@ def approval_of(
 
 
 def _run_inputs(settings: ParticipantFile, table: OwnTable | None) -> RunInputs:
-    """Return the data file, holdout and parsing options of a program's table, to compare them with an approval.
+    """Describe the data that a Python program passes to the SDK as `RunInputs`, to check it against an approval.
 
-    Data in memory have no file, so only the settings are returned, and an approval can cover only the task.
+    The result has the data file, the holdout and the parsing options. For data in memory, it has only the
+    organisation's settings, so an approval can cover only the task.
     """
     data, holdout = (None, None) if table is None else map(_str_to_path, table.source)
     if table is None or not isinstance(data, Path) or not isinstance(holdout, Path | float | None):

@@ -87,9 +87,9 @@ class Actor:
         return self.id == other.id if self.id and other.id else self.name.casefold() == other.name.casefold()
 
     def may_be(self, other: Actor) -> bool:
-        """Return whether `other` is this person, or made their invitation link and so could hold their passkey.
+        """Return whether `other` is this person or could log in as them, for the two-person rule of approvals.
 
-        If so, the two do not count as two people for an approval.
+        `other` could do so if they made this person's invitation link, with which a passkey is registered.
         """
         return self.is_same(other) or other.id in self.linked_by
 
@@ -180,7 +180,7 @@ class UserStore:
 
     @property
     def is_new(self) -> bool:
-        """Whether no colleague was ever invited, and no administrator has decided about approvals."""
+        """Whether the organisation's users are not set up yet: people.json, which lists them, does not exist."""
         return not self._people_file.exists()
 
     def mark_set_up(self) -> None:
@@ -231,7 +231,10 @@ class UserStore:
         return None
 
     def replace_token(self, token: str) -> str:
-        """Replace an invitation link's token by a new one, and return that; "" if the old token is not valid."""
+        """Replace an invitation link's token by a new one, and return the new token; "" if the old one is not valid.
+
+        Links made by earlier releases had the token in the query string, where a proxy may have logged it.
+        """
         colleague, new = self.find_invited(token), secrets.token_urlsafe(24)
         if colleague is None:
             return ""
@@ -339,11 +342,12 @@ class UserStore:
         return self._workspace.root / "had-an-approver"
 
     def _with_new_invitation(self, colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
-        """Return a copy of a colleague with a new invitation link that records who made it, and the link's token.
+        """Return a copy of a colleague with a new invitation link, and that link's secret token.
 
-        An administrator with a certificate is not recorded as the maker until the organisation has had an approver.
-        Someone has to make the first links, and without an approver that administrator may approve their own requests
-        anyway.
+        The copy records who made the link (`by`), because that person could use it and so does not count as independent
+        of the colleague when approving. An administrator with a certificate is not recorded until the organisation has
+        had an approver: someone has to make the first links, and without an approver that administrator may approve
+        their own requests anyway.
         """
         token, until = secrets.token_urlsafe(24), int(time.time()) + INVITATION_SECONDS
         is_founding = not self._approver_mark.exists() and not any(each.can_approve for each in self.colleagues())

@@ -63,10 +63,10 @@ def for_role(
 
 
 def require_signing(organisation: Organisation, code: str = "FL-PAGE-SIGN") -> None:
-    """Check that this web interface may sign transactions for the organisation.
+    """Raise unless this web interface may sign transactions for the organisation.
 
     Raises:
-        FabricFLError: The page was not started with `--sign`.
+        FabricFLError: The web server was not started with `--sign`.
     """
     if not organisation.signs:
         raise FabricFLError(

@@ -62,7 +62,10 @@ class Person:
 
     @property
     def actor(self) -> Actor:
-        """The user's identity for ownership and decisions. It stays the same when a certificate is renewed."""
+        """The identity under which this user's tables, approval requests and decisions are recorded.
+
+        It stays the same when the user's certificate is renewed.
+        """
         return Actor(self.name, self.id or CERTIFICATE + self.name, self.linked_by)
 
 

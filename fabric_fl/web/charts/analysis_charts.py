@@ -291,7 +291,7 @@ class _Groups:
         )
 
     def _risk_scale(self, comparison: Comparison) -> Scale:
-        """Return the scale and rounding in which the groups' risks are written, the same as in the result's text."""
+        """Return the unit and rounding with which a chart writes the groups' risks, as in the result's text."""
         return self.analysis.measure.scale(comparison, difference=comparison.difference, is_shown=self.headline.claims)
 
     def _group_label(self, group: Group | Curve) -> str:

@@ -57,7 +57,11 @@ def counted_columns(terms: DataSpec) -> tuple[CountedColumn, ...]:
 
 
 def question(terms: DataSpec) -> str:
-    """Return a task's question: that of its plan, or a sentence about what its model predicts from which columns."""
+    """Return a sentence that says what a task is meant to find out, given its data specification.
+
+    This is the question in the task's plan. Without a plan, the sentence names the actions that a policy decides
+    between, or else what the model predicts from which columns.
+    """
     if terms.plan is not None:
         return terms.plan.question
     if terms.policy is not None:

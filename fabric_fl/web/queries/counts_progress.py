@@ -38,15 +38,20 @@ class BeingCounted:
 
 
 def counts_for(reading: Snapshot, task: str) -> str | None:
-    """Return the name of the question whose initial counts this task collects; None for any other task."""
+    """Return the ID of the main task for which this task collects the initial counts; None for any other task.
+
+    The initial counts are the organisations' counts of records for each column, which a helper task collects before the
+    main task is created. The main task's ID is also the name of the question.
+    """
     record = find_record(reading, Task, task)
     return None if record is None or follows_result(record) or name_of(record) == task else name_of(record)
 
 
 def as_people_see(reading: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLine, ...]:
-    """Reduce a list of task summaries to one per question, dropping its helper tasks, such as the initial counts.
+    """Reduce a list of task summaries to one for each question that an analyst has asked.
 
-    Each remaining summary gets the question's name and state.
+    A question can consist of several tasks, such as the initial counts and the main task. Only the summary of its
+    current task is kept, and that summary gets the question's name and state.
     """
     ledger = mirrored_ledger(reading)
     questions = ((line, Question.of(ledger, line.id)) for line in lines)
@@ -58,9 +63,10 @@ def as_people_see(reading: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLin
 
 
 def being_counted(reading: Snapshot, caller: Caller, task: str) -> BeingCounted | None:
-    """Return the progress of a question's initial counts, such as which organisations are still missing.
+    """Return the progress of the initial counts that precede a task, such as which organisations have not sent theirs.
 
-    Return None if the question has no initial counts, or if its main task already exists.
+    Each organisation first counts its records in a helper task, and only then is the main task `task` created. Return
+    None if there is no such helper task, or if the main task already exists.
     """
     ledger = mirrored_ledger(reading, caller)
     question = Question(ledger, task)

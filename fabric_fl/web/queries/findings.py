@@ -34,10 +34,10 @@ class Findings:
 
     @classmethod
     def of(cls, found: ScoreFindings, newest: int | None = None) -> Findings:
-        """Convert the findings about zero, copied or harmful updates to the form that pages show.
+        """Convert the warnings derived from scores, such as about zero, copied or harmful updates, for display.
 
-        If only the `newest` rounds were read, the note that scores cannot tell the members apart is dropped, because
-        that needs all rounds.
+        `newest` is the number of recent rounds that were examined, or None if all were. In the first case, the note
+        that the scores cannot distinguish the members is dropped, because it needs all rounds.
         """
         notes = tuple(note for note in found.notes if note != found.indistinct)
         return cls(found.idle, notes, found.indistinct if newest is None else None, newest)

@@ -37,7 +37,8 @@ class LatestPayment:
 def latest_payments(reading: Snapshot, msp_id: str, limit: int) -> list[LatestPayment]:
     """Return an organisation's latest token payments, received and made, the newest first.
 
-    An order or an offer counts once it is settled.
+    They include rewards from tasks and transfers. An order of compute or a sale of tokens counts only once its tokens
+    have been paid to the provider or the buyer.
     """
     payments = [*islice(_task_rewards(reading, msp_id), limit), *islice(_trade_payments(reading, msp_id), limit)]
     return sorted(payments, key=lambda payment: -payment.block)[:limit]
@@ -73,7 +74,10 @@ def _trade_payments(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
 
 
 def _payment_in_record(key: str, value: bytes) -> Iterator[tuple[str, str, str, int]]:
-    """Yield (kind, payer, payee, tokens) for a ledger record of a transfer, or of a settled order or offer."""
+    """Yield (kind, payer, payee, tokens) for a ledger record of a transfer, an order of compute or a sale of tokens.
+
+    Nothing is yielded for an order or a sale whose tokens have not been paid to the provider or the buyer.
+    """
     if key.startswith(Transfer.PREFIX):
         transfer = decoded(Transfer, value)
         yield "transfer", transfer.sender, transfer.to, transfer.amount

@@ -17,7 +17,9 @@ _MIN_ROUNDS, _MAX_ROUNDS = 30, 200
 
 @until_next_settlement
 def measurements(reading: Snapshot, task: str) -> dict[int, RoundMetrics]:
-    """Return the validators' metrics for a task's settled rounds, by round; an evenly spaced sample in a long task.
+    """Return, by round, the metrics that validators measured in the rounds of a task that have been paid out.
+
+    For a task with many rounds, only an evenly spaced sample of the rounds is returned.
 
     Raises:
         LedgerRefused: There is no such task.

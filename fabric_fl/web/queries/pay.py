@@ -106,7 +106,10 @@ class PaidSpan:
 
     @property
     def paid(self) -> tuple[int, int]:
-        """The sums of the organisations' lowest and of their highest payments per round in this span, in tokens."""
+        """The range of tokens paid per round in this run of consecutive rounds, summed over the organisations.
+
+        The pair is the sum of each organisation's lowest payment, and the sum of each one's highest payment.
+        """
         return sum(part.paid[0] for part in self.parts), sum(part.paid[1] for part in self.parts)
 
 
@@ -153,7 +156,7 @@ def _summarise_rounds(rounds: Sequence[PaidRound]) -> PaidSpan:
 def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
     """Return sentences that explain how an organisation's payments in a task were calculated.
 
-    Return None if the task has no scoring, or more than 30 settled rounds.
+    Return None if the task has no scoring, or if more than 30 of its rounds have been paid out.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -168,7 +171,7 @@ def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tupl
 
 @until_next_settlement
 def recent_contributions(reading: Snapshot, task: str) -> Contributions:
-    """Return each organisation's contribution scores in a task's last 200 settled rounds.
+    """Return each organisation's contribution scores in the last 200 rounds of a task that have been paid out.
 
     The payments in the result cover only those rounds; `pay` has the totals.
 
@@ -187,7 +190,7 @@ def unpaid(reading: Snapshot, task: str) -> int:
 
 
 def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
-    """Return each organisation's total score and payment in a task, and one page of its settled rounds.
+    """Return each organisation's total score and payment in a task, and one page of the rounds paid out so far.
 
     The page has the newest rounds, or the newest before the round `before`.
 
@@ -231,6 +234,6 @@ def _totals_by_organisation(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
 
 
 def _paid_round(task: Task, settlement: dict[str, Any], included: tuple[str, ...]) -> PaidRound:
-    """Build a `PaidRound`, with each organisation's score and payment, from a round's settlement record."""
+    """Build a `PaidRound`, with each organisation's score and payment, from the ledger record of a round's payout."""
     record = Settlement.from_json(settlement)
     return PaidRound(record.round, scores_of_round(task, record), settlement, split_round(task, record, included))

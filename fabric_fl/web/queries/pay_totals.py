@@ -38,7 +38,7 @@ _cache: dict[str, Totals] = {}
 
 
 def totals(task: Task, rounds: Sequence[ScoredRound]) -> Totals:
-    """Return each organisation's summed scores and payments over a task's settled rounds.
+    """Return each organisation's summed scores and payments over those rounds of a task that have been paid out.
 
     The sums are cached, so a later call adds only the new rounds.
     """

@@ -76,7 +76,10 @@ class QuestionLine:
 
 
 def questions(reading: Snapshot) -> Iterator[Question]:
-    """Yield all questions (groups of related tasks) on the ledger, the newest first."""
+    """Yield every question that analysts have asked on the ledger, the newest first.
+
+    A question groups a main task with its helper tasks, such as the one that collects the initial counts.
+    """
     ledger = mirrored_ledger(reading)
     query = "SELECT task FROM call WHERE function = 'tasks:Create' ORDER BY block DESC, position DESC"
     for task in dict.fromkeys(task for (task,) in reading.rows(query)):
@@ -86,7 +89,7 @@ def questions(reading: Snapshot) -> Iterator[Question]:
 
 
 def is_training(question: Question) -> bool:
-    """Return whether a question's task trains a model. That is not known while its initial counts are collected."""
+    """Return whether a question's main task is a training task, not an analysis; False until it is created."""
     return question.task is not None and _is_training_kind(question.task.model.kind)
 
 
@@ -108,7 +111,9 @@ def _is_training_kind(kind: str) -> bool:
 
 
 def question_line(reading: Snapshot, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:
-    """Return the summary of a question that pages show: its name, text, progress, validity and dates.
+    """Return what pages show about an analyst's question: its name, text, progress, dates and its result's validity.
+
+    A result is valid unless it was withdrawn or replaced.
 
     Raises:
         LedgerRefused: There is no such question.

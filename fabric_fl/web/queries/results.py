@@ -207,7 +207,10 @@ def _life_table_points(records: Sequence[dict[str, Any]], name: str, x: Any) -> 
 
 
 def _observed_at_interval_end(records: Sequence[dict[str, Any]], time: float) -> int | None:
-    """Return how many people are still observed at the end of a life-table interval; None if none ends at `time`."""
+    """Return how many people remain under observation at the end of the life-table interval that ends at `time`.
+
+    For time 0, return the number at risk at the start. Return None if no interval ends at `time`.
+    """
     if not time:
         return int(records[0]["at_risk"])
     return next((record["watched"] for record in records if record["time"] == time), None)

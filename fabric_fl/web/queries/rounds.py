@@ -137,7 +137,10 @@ def round_lines(reading: Snapshot, task: str, before: int | None = None, limit: 
 
 
 def _current_round(reading: Snapshot, record: dict[str, Any]) -> Round:
-    """Decode a round's ledger record with its up-to-date status: an open round is sealed once all updates are in."""
+    """Decode a round's ledger record, and bring its status up to date if the record says that the round is open.
+
+    A round that has received all its updates counts as sealed (closed to updates), even if its record still says open.
+    """
     round_ = typed(Round, record)
     return mirrored_ledger(reading).status(round_.task).round if round_.status == OPEN else round_
 
@@ -196,7 +199,7 @@ def _organisation_parts(
     settlement: Settlement | None,
     attestations: dict[str, Attestation],
 ) -> tuple[Part, ...]:
-    """Return what each organisation did in a round: its update, its recomputed result, its score and its payment."""
+    """Return a row for each trainer and validator of a round, with its update, attested result, score and payment."""
     task, number = round_.task, round_.number
     updates = {update.participant: update for update in records_under(reading, Update, task, number)}
     reveals = {reveal.participant: reveal for reveal in records_under(reading, Reveal, task, number)}
@@ -264,7 +267,7 @@ def _round_summary(reading: Snapshot, task: str, round_: Round) -> RoundLine:
 
 
 def _validator_agreement(reading: Snapshot, round_: Round, model: Model) -> dict[str, bool | None]:
-    """Return, by MSP ID, whether each validator recomputed a round's committed result; None if it gave no result."""
+    """Return, by MSP ID, whether each validator's result for a round equals the committed one; None if it sent none."""
     results = {
         attestation["organisation"]: attestation["result"] == model.result
         for attestation in json_under(reading, Attestation, round_.task, round_.number)

@@ -15,9 +15,10 @@ _TASKS = 32
 
 
 def until_next_settlement(compute: Callable[[Snapshot, str], T]) -> Callable[[Snapshot, str], T]:
-    """Decorate a query `compute(snapshot, task)` so that its result is cached until the task settles a round.
+    """Decorate a query `compute(snapshot, task)` to cache its result until another of the task's rounds is settled.
 
-    The query may read only the task and the records of its settled rounds.
+    A round is settled once its scores, metrics and payments are recorded on the ledger. The query may read only the
+    task and the records of its settled rounds.
 
     The cached function raises `LedgerRefused` if there is no such task. Callers must not change its result.
     """

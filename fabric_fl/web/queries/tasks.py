@@ -98,7 +98,10 @@ class TaskReport:
 
 
 def task_list(reading: Snapshot, before: int | None = None, limit: int = PAGE) -> TaskList:
-    """Return one page of task summaries, the newest first; with `before`, of tasks created before that block."""
+    """Return one page of task summaries, the newest first.
+
+    If `before` is given, the page has only tasks that were created in a ledger block with a lower number.
+    """
     created = reading.rows(
         "SELECT block, task, time_ms FROM call WHERE function = 'tasks:Create' AND block < ?"
         " ORDER BY block DESC, position DESC LIMIT ?",
@@ -112,7 +115,7 @@ def task_list(reading: Snapshot, before: int | None = None, limit: int = PAGE) -
 
 
 def has_ended(reading: Snapshot, task: str) -> bool:
-    """Return whether a question needs no more data: all of its tasks have ended, and none is still to be created."""
+    """Return whether the question named `task` is over: all its tasks have ended, and none is still to be created."""
     return Question(mirrored_ledger(reading), task).has_ended
 
 

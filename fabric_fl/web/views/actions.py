@@ -120,7 +120,7 @@ class Decision:
 
 
 def _continue_task(own: Organisation, form: FormFields) -> ActionResult[Task]:
-    """Continue a task as a new one, with the trainers that the form adds, removes or ticks."""
+    """Handle the form that creates a new task from an earlier task's latest model, possibly with other trainers."""
     task, without, including = form.text("task"), form.several("without"), form.several("including")
     if ticked := frozenset(form.several("trainers")):
         before = frozenset(own.connected.ledger.task(task).trainers)
@@ -339,14 +339,18 @@ class Outcomes:
         return key
 
     def of(self, request: Request) -> ActionResult[Any] | None:
-        """Return the flash message whose key is the request's `done` parameter; None if it is unknown or evicted."""
+        """Return the stored result of a button's action, to show after the redirect; None if it is unknown or evicted.
+
+        The request's query parameter `done` is the key that `keep` returned for that result.
+        """
         return self._kept.get(request.query_params.get("done", ""))
 
 
 def may_decide(request: Request, organisation: Organisation | None, decision: str) -> bool:
-    """Return whether the request's user has the role for a named action, such as "vote", and the server can sign it.
+    """Return whether the request's user may perform the action named `decision`, such as "vote".
 
-    Taking part in a task needs only the role of data manager.
+    The user needs the action's role, and the server must be able to sign transactions. The action of taking part in a
+    task needs only the role of data manager.
     """
     if decision == _PART:
         return DATA_MANAGER in request_roles(request)

@@ -79,7 +79,7 @@ def _differing_settings(tasks: Sequence[Mapping[str, Any]]) -> dict[str, tuple[s
 
 
 def _format_setting(value: Any, variant: int) -> str:
-    """Format a task's setting for a table cell; a value that is too long is shown as "variant N"."""
+    """Format a setting's value for the table that compares tasks; a long value is replaced by the label "variant N"."""
     if value is None:
         return NOTHING
     if isinstance(value, list | tuple):

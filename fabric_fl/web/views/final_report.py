@@ -240,7 +240,10 @@ def closing_report(
 
 
 def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTotals | None:
-    """Return an analysis's model bytes and metadata, from which a browser can recompute its results; else None."""
+    """Return the data with which a browser can recompute an analysis's results; None if it cannot recompute them.
+
+    The data are the encoded model, which holds the organisations' combined totals, and metadata about the analysis.
+    """
     from fabric_fl.aggregation import encode
     from fabric_fl.analyses.browser_data import recomputation_metadata
     from fabric_fl.analyses.jobs.model_kind import committed_numbers, study_of

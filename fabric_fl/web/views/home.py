@@ -186,7 +186,11 @@ def _training_card(view: View, name: str) -> TrainingCard:
 
 
 def _needs_first_setup(snapshot: Snapshot, me: str, *, has_people: bool) -> bool:
-    """Return whether an organisation has not registered, or has neither set up its users nor any part in a task."""
+    """Return whether an organisation still needs the first-time set-up page.
+
+    It does if it has not registered on the ledger, or if it has not set up its users and is neither the creator nor a
+    trainer of any task.
+    """
     if find_record(snapshot, Participant, me) is None:
         return True
     return not has_people and not any(
@@ -228,7 +232,10 @@ def _question_text(snapshot: Snapshot, task: str) -> str:
 
 
 def _latest_result(snapshot: Snapshot, pages: Pages, trained: Sequence[str]) -> QuestionResult | None:
-    """Return the newest ended question that has a valid result, except the tasks in `trained`; None without one."""
+    """Return the question and headline result of the newest ended task, for the home page; None if there is none.
+
+    Tasks whose IDs are in `trained` are skipped, as are results that were withdrawn or replaced.
+    """
     ledger = mirrored_ledger(snapshot)
     validities = Validities(ledger)
     for line in queries.as_people_see(snapshot, queries.task_list(snapshot, limit=_TASKS_SEARCHED).tasks):

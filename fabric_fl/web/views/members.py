@@ -115,9 +115,10 @@ class LeavePage(Page):
 
 
 def newcomers(snapshot: Snapshot, organisation: Organisation) -> Newcomers:
-    """Return the organisations that ask to join: requests without a vote yet, and names for those being voted on.
+    """Return the organisations that ask to join the network, for the members page.
 
-    The result is empty if the server cannot sign, or the ledger cannot be reached.
+    The result has the requests on which no member has voted yet, and display names for the organisations whose
+    admission is being voted on. It is empty if the server cannot sign, or the ledger cannot be reached.
     """
     motions, members = [*records_under(snapshot, Motion)], organisation.members
     voted = [each.request_id for each in motions if each.kind == ADMIT and each.votes and not each.carried]

@@ -309,7 +309,7 @@ class _QuestionHandlers:
         return replace(initial, reading=ReadingOptions(missing=self._choices.missing_words))
 
     async def _interpret_draft(self, draft: Draft) -> InterpretedQuestion:
-        """Read a draft's table in a subprocess, and return the schema and question that follow from its form."""
+        """Derive the schema and the question to ask from a draft's table and form, read in a subprocess."""
         file, history = self._files.find(draft.file), None
         if self._job_services is not None:
             with self._service.snapshot() as snapshot:
@@ -353,7 +353,10 @@ class _QuestionHandlers:
         return Task.from_json({**made.spec, "sponsor": self._service.caller.msp_id})
 
     def _with_defaults(self, draft: Draft, active: list[str]) -> Draft:
-        """Return a draft with defaults filled in: invite all active organisations, and lapse after six weeks."""
+        """Return a draft question with defaults for the invited organisations and the last day for joining, if unset.
+
+        By default, this organisation and all `active` ones are invited, and they have six weeks to join.
+        """
         own = self._service.caller.msp_id
         invited = draft.asked or (own, *(msp_id for msp_id in active if msp_id != own))
         until = (
@@ -381,7 +384,9 @@ class _QuestionHandlers:
 
 
 def resume_sent_questions(service: Service, workspace: Workspace, organisation: Organisation) -> None:
-    """Resume after a restart: create the task of each sent question that is still open and has none yet.
+    """After a server restart, create any missing main task of a question that was sent to the other organisations.
+
+    Questions that have ended are skipped. A failure is logged, and not raised.
 
     Args:
         service: Shared state, with the copy of the ledger.
@@ -398,7 +403,10 @@ def resume_sent_questions(service: Service, workspace: Workspace, organisation: 
 
 
 def _is_task_still_to_create(service: Service, task: str) -> bool:
-    """Return whether a sent question has no main task yet and has not ended; wait until the ledger copy is ready."""
+    """Return whether a question's main task is missing from the ledger although the question has not ended.
+
+    The call blocks until the local copy of the ledger can be read.
+    """
     while True:
         with suppress(CopyMissing), service.snapshot() as snapshot:
             return find_json(snapshot, Task, task) is None and not has_ended(snapshot, task)

@@ -201,9 +201,11 @@ def _form_values(snapshot: Snapshot, sent: QueryParams) -> dict[str, Any]:
 
 
 def _masking_fields(choice: str | None, groups: str, parts: str) -> dict[str, str]:
-    """Translate the form's choice of masked, grouped or scored updates into the fields `groups` and `parts`.
+    """Convert the new-task form's choice of masking (secure aggregation) to the values of its masking fields.
 
-    If the form has no such choice, the choice is inferred from `groups` and `parts`.
+    `choice` says whether updates are masked all together, masked in groups, or left unmasked so that each can be
+    scored. The result has that choice as `updates`, and any values of the form fields `groups` and `parts` that it
+    overrides. If the form has no such choice, the choice is inferred from those two fields.
     """
     is_one = parts in ("", "1")
     if choice == _MASKED:

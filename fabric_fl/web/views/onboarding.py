@@ -66,7 +66,10 @@ class Joining(Protocol):
 
     @property
     def words(self) -> Sequence[str]:
-        """Six words derived from the request to join, to compare with a member by phone; empty before the request."""
+        """Six verification words derived from the request to join the network; empty until that request is made.
+
+        The newcomer reads them to a member by phone, who checks that the request that arrived has the same words.
+        """
         ...
 
     @property

@@ -108,7 +108,10 @@ class JobServices:
             self._delete_table_if_unused(task, desired.file)
 
     def forget_ended(self, has_ended: Callable[[str], bool]) -> None:
-        """Delete the tables and drafts of questions that have ended, with or without a result."""
+        """Clean up after questions that have ended: stop their failed jobs, and delete their stored tables and drafts.
+
+        A table that an unfinished job still reads is kept, and so is its draft.
+        """
         for desired in self.jobs.desired_jobs():
             state = self.jobs.state(desired.task)
             is_idle = state is not None and state.name in (NEEDS_PERSON, WAITING)

@@ -64,7 +64,7 @@ class PaymentPage(Page):
 
 
 def payment_page(snapshot: Snapshot, caller: Caller, name: str, msp_id: str, before: int | None = None) -> PaymentPage:
-    """Return the page that explains one organisation's payment in a task, with a row for each settled round.
+    """Return the page that explains one organisation's payment in a task, with a row for each round paid out.
 
     It shows the newest rounds, or the newest before the round `before`.
 
@@ -133,7 +133,7 @@ def _contribution_sentence(task: Task, msp_id: str, scored: Contributions, findi
 
 
 def _payment_rows(task: Task, msp_id: str, rounds: list[ScoredRound]) -> Iterator[PaymentRow]:
-    """Yield a row for each settled round, with one organisation's score, contribution and payment."""
+    """Yield one organisation's score, contribution and payment for each of the given paid-out rounds of a task."""
     settlements = [scored.settlement for scored in rounds if scored.settlement is not None]
     curve = contributions(task, settlements).curves().get(msp_id, {}) if task.scoring.is_cumulative else {}
     for scored, settlement in zip(rounds, settlements, strict=True):

@@ -77,12 +77,12 @@ class QuestionsPage(Page):
 def questions_page(
     view: View, find: str = "", before: int | None = None, *, with_training: bool = True
 ) -> QuestionsPage:
-    """Return the page that lists all open questions, and up to 25 of those that have ended.
+    """Return the page that lists all open questions that analysts have asked, and up to 25 that have ended.
 
     Args:
-        view: What the reader sees.
-        find: Lists only questions whose words, patients or name contain this text.
-        before: Lists only questions that have ended and were asked before the question with this number.
+        view: The ledger snapshot and the user for whom the page is built.
+        find: Lists only questions with this text in their wording, their name or the name of their patient population.
+        before: For paging: lists only ended questions numbered below this, where the oldest question is number 1.
         with_training: Whether training tasks count as questions, as they do in the JSON API.
     """
     questions = [each for each in stages.questions(view.snapshot) if with_training or not stages.is_training(each)]

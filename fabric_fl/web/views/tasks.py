@@ -31,15 +31,16 @@ QuestionPage = SentPage | AnswerPage | InvalidPage | TrainingPage | RoundsPage
 
 
 def question_page(view: View, name: str, *, as_it_was: bool = False, with_curves: bool = True) -> QuestionPage:
-    """Return the page for `/tasks/NAME` that fits its stage: pending, training, result, or invalid result.
+    """Return the page for `/tasks/NAME`, chosen by the state of the question or task with that name.
 
-    A helper task, such as that of the initial counts, gets the list of its rounds.
+    The page shows a pending question, a training task, a result, or a notice that the result was withdrawn or replaced.
+    For a helper task, such as the one that collects the initial counts, it lists the rounds.
 
     Args:
-        view: What the reader sees.
+        view: The ledger snapshot and the user for whom the page is built.
         name: The question's name, or a task's ID.
-        as_it_was: Whether a result that is no longer valid is shown in full, below a warning.
-        with_curves: Whether a training task has its curves as numbers too, as it does in the JSON API.
+        as_it_was: Whether a withdrawn or replaced result is shown in full, below a warning.
+        with_curves: Whether a training task's page also has its metric curves as numbers, for the JSON API.
 
     Raises:
         LedgerRefused: There is no such question or task.

@@ -359,7 +359,7 @@ def trade_route(service: Service, pages: Pages, organisation: Organisation) -> R
 
 
 def _require_affordable(review: Review, balance: int) -> Review:
-    """Return the review of a token transaction unchanged; raise if it would spend more than the balance."""
+    """Return a planned token transaction's `Review` unchanged; raise if it would spend more than `balance`."""
     if review.spends > balance:
         raise FabricFLError(
             f"this needs {_tokens_text(review.spends)}, and your organisation has {thousands(balance)}",

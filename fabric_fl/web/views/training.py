@@ -201,7 +201,7 @@ def rounds_shown(task: Task) -> int:
 
 
 def checks(task: str, rounds: Sequence[queries.RoundLine]) -> Checks:
-    """Return, for each validator, in which of the given rounds it recomputed the committed result or another one.
+    """Return, for each validator, in which committed rounds its own result agreed with the committed one or differed.
 
     The rounds must be given with the newest first.
     """

@@ -215,5 +215,5 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, wor
 
 
 def _choice_key(task: str) -> str:
-    """Return the key under which the column matching for validating a task's model is stored."""
+    """Return the `ChoiceStore` key for the table and column mapping with which a task's model is validated locally."""
     return f"{task}/check"

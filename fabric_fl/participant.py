@@ -631,7 +631,10 @@ class Participant:
         return module_builder(task, trainer, self.creator.modules.get(task.id))
 
     def _site_for_own_code(self, task: str) -> Site:
-        """Return the `Site` for a user's own training code: the organisation's name, metrics log and holdout memory."""
+        """Return the `Site` object that describes this organisation to training code written by the user.
+
+        It has the organisation's name, a log for local metrics, and the record of which duplicates were held out.
+        """
         from fabric_fl.learning.own_code.local_metrics import LocalMetrics
         from fabric_fl.learning.own_code.site import Site
 
@@ -666,7 +669,7 @@ class Participant:
     def _read_result(self, model: CommittedModel) -> Result:
         """Return a `Result` with a committed model, and with its task's scores and history from the ledger.
 
-        If the organisation has left and the peers refuse it, the result has only the model.
+        If the organisation has left the network and the peers reject its queries, the result has only the model.
         """
         build = partial(self._module_builder(model.task), self._member.with_own_layers(model))
         if not self.has_left:
@@ -702,7 +705,10 @@ class Participant:
         return self._member.table
 
     def _report_benefit(self, stop: threading.Event | None, task: Task) -> None:
-        """After a task on tables, report how much better the common model is than the organisations' own models."""
+        """Report how much better a task's federated model is than models that each organisation trains by itself.
+
+        This does nothing unless the task trains on tables with a schema.
+        """
         if task.data is not None:  # Only tasks on tables have a benefit.
             from fabric_fl.tabular.benefit.job import report_benefit
 

@@ -95,7 +95,10 @@ class OutputStream:
             self._hashed += len(data)
 
     def finish(self) -> BlobFile:
-        """Rename the file to its final path. Blocks that were written out of order are read back for the digest."""
+        """Close the output file, rename it to its final path, and return it with its digest.
+
+        Parts that were written out of order are read back to complete the digest.
+        """
         with _convert_storage_errors(self._path):
             self._file.seek(self._hashed)
             while data := self._file.read(_CHUNK):

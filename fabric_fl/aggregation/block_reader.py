@@ -101,19 +101,28 @@ class UpdatePass:
         self._open.close()
 
     def buffer_index(self, number: int) -> int:
-        """Return the index of the buffer that holds block `number`. Blocks in progress never share a buffer."""
+        """Return the index of the buffer that holds slice `number` of the model's parameters.
+
+        Slices that are processed at the same time never share a buffer.
+        """
         return number % self.threads
 
     def block_values(self, number: int) -> Int32:
-        """Return block `number` of the quantised values of every update or masking group, `[rows, elements]`."""
+        """Return the quantised values in slice `number` of the model's parameters, shaped `[rows, elements]`.
+
+        There is one row for each update or, in a masked round, for each masking group.
+        """
         return self._q[self.buffer_index(number), :, : self.blocks[number][1]]
 
     def block_sum(self, number: int) -> Int64:
-        """Return block `number` of the sum of all updates. It is valid once `sum_block` has computed it."""
+        """Return the array for the updates' sum over slice `number` of the model's parameters; `sum_block` fills it."""
         return self._totals[self.buffer_index(number), : self.blocks[number][1]]
 
     def sum_block(self, rule: Rule, number: int) -> None:
-        """Sum one block of the updates under the aggregation rule; `block_sum` returns the result."""
+        """Sum the updates over slice `number` of the model's parameters, weighted or trimmed as `rule` requires.
+
+        `block_sum` returns the result.
+        """
         total, q = self.block_sum(number), self.block_values(number)
         if rule.trim is not None:
             total[:] = rule.trim.total(q)
@@ -122,9 +131,9 @@ class UpdatePass:
             self._adders[buffer].add(q, rule.weights(self.num_examples), total, self._largest[buffer])
 
     def run(self, *steps: Step) -> dict[str, str]:
-        """Read and check all updates, and run `steps` on each block for as long as every update is valid.
+        """Read and check all updates slice by slice, and run `steps` on each slice while every update is valid.
 
-        When this returns, all data that was read matches the digests on the ledger.
+        When this returns, every file that was read matches its digest on the ledger.
 
         Returns:
             The rejection code of each invalid update, by participant.
@@ -166,7 +175,7 @@ class UpdatePass:
         return refused
 
     def _read_step(self, index: int, stream: UpdateStream) -> Step:
-        """Return the pipeline step that reads each block of one update from its file into the block's buffer."""
+        """Return the pipeline step that reads the next slice of one update's values from its file into a buffer."""
         views = [read[index].view(np.uint8).data for read in self._read]
         size = len(views[0])
 
@@ -177,9 +186,10 @@ class UpdatePass:
         return Step(read)
 
     def _unmask(self, number: int) -> None:
-        """Compute one block of each masking group's mean update, by summing its members' masked updates.
+        """Compute each masking group's mean update for slice `number` of the model's parameters.
 
-        The masks cancel only if every member's update is usable.
+        Summing the members' masked updates cancels their masks, so a group with a missing or rejected update is
+        skipped. A group whose sum honest members could not have produced is marked as invalid.
         """
         buffer, length, first = self.buffer_index(number), self.blocks[number][1], 0
         for index, (group, row) in enumerate(zip(self._groups, self.rows, strict=True)):
@@ -191,7 +201,11 @@ class UpdatePass:
                 self._usable = False
 
     def _check_block(self, number: int) -> None:
-        """Unmask a block if the round is masked, and note whether any update is invalid or exceeds the value bound."""
+        """Check slice `number` of all updates, and stop further aggregation if any update is missing or invalid.
+
+        In a masked round, each group's masked integers are first summed into the group's mean. In an unmasked round, an
+        update is rejected if one of its values exceeds the task's bound.
+        """
         if self._groups:
             self._unmask(number)
         q = self.block_values(number)
@@ -213,7 +227,7 @@ class UpdatePass:
 
     @property
     def updates(self) -> list[UpdateInput]:
-        """The updates with their verified fingerprints, so that another pass need not hash them again."""
+        """The round's updates, each with its verified file's inode, size and times, to avoid hashing it again."""
         return [stream.verified() for stream in self._streams]
 
 

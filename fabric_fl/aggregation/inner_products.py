@@ -33,7 +33,7 @@ class Products:
         self._exact = np.zeros(shape, object)
 
     def add(self, q: Int32) -> None:
-        """Add one block of all updates' quantised values, `[updates, elements]`, to the running inner products."""
+        """Add a slice of all updates' quantised values, `[updates, elements]`, to the running inner products."""
         for start in range(0, q.shape[1], SLICE):
             self._add_slice(q[:, start : start + SLICE])
 

@@ -65,5 +65,5 @@ def is_capped(value: float) -> bool:
 
 
 def examples_in(metrics: Mapping[str, int]) -> int | None:
-    """Return the number of held-out records behind the metrics, or None if the task does not reveal it."""
+    """Return the number of held-out records on which the metrics were measured; None if the task keeps it private."""
     return metrics[NUM_EXAMPLES] // 10**6 if NUM_EXAMPLES in metrics else None

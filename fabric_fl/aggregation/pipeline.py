@@ -54,10 +54,11 @@ def cores() -> int:
 
 
 def run(steps: Sequence[Step], count: int, threads: int) -> None:
-    """Take `count` blocks through every step, in this thread and up to `threads` - 1 others.
+    """Call every step with each number below `count`, in this thread and up to `threads` - 1 others.
 
-    At most `threads` blocks are in progress at once, and their numbers differ modulo `threads`. The other threads
-    inherit this thread's floating-point environment (POSIX), so they compute in the same way.
+    A number stands for a block of work, usually one slice of a large array, which passes through the steps in order. At
+    most `threads` blocks are in progress at once, and their numbers differ modulo `threads`. The other threads inherit
+    this thread's floating-point environment (POSIX), so they compute in the same way.
 
     Raises:
         Exception: The first exception that a step raised. The other threads stop before their next step.
@@ -92,7 +93,10 @@ class _Run:
         self._error: BaseException | None = None
 
     def work(self, threads: int) -> None:
-        """Process all blocks in this thread and `threads` - 1 new ones, wait for them, and raise any step's error."""
+        """Take all array slices through the pipeline's steps, in this thread and `threads` - 1 new ones.
+
+        This waits for all the threads, and raises the first exception that a step raised.
+        """
         self._helpers = threads - 1
         for _ in range(threads - 1):
             # threading.Thread.start would wait for the new thread to run; this thread starts the first block instead.
@@ -105,14 +109,17 @@ class _Run:
             raise self._error
 
     def _run_helper_thread(self) -> None:
-        """Process blocks in an additional thread, then signal that this thread has finished."""
+        """Take array slices through the pipeline in an additional thread, then signal that this thread has finished."""
         self._process_blocks()
         with self._lock:
             self._helpers -= 1
             self._wake_waiting_threads()
 
     def _process_blocks(self) -> None:
-        """Take blocks through all steps until there are none left."""
+        """Take one unclaimed array slice after another through all pipeline steps, until none is left or a step fails.
+
+        A step's exception is stored for `work` to raise.
+        """
         try:
             for number in self._numbers:
                 for index, step in enumerate(self._steps):
@@ -129,13 +136,13 @@ class _Run:
                 self._wake_waiting_threads()
 
     def _wait_for_turn(self, index: int, number: int) -> None:
-        """Wait until the previous block has passed this pipeline step, or any step has raised an exception."""
+        """Wait until all array slices before slice `number` have passed pipeline step `index`, or a step has failed."""
         with self._lock:
             while self._done[index] < number and self._error is None:
                 self._wait_for_progress()
 
     def _end_turn(self, index: int) -> None:
-        """Record that a block has passed an ordered pipeline step, so that the next block may enter it."""
+        """Record that one more array slice has passed pipeline step `index`, so that the next slice may enter it."""
         with self._lock:
             self._done[index] += 1
             self._wake_waiting_threads()

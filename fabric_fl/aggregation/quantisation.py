@@ -86,7 +86,10 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
 
 
 def _blocks(delta: Tensors) -> Iterator[list[tuple[str, int, Array]]]:
-    """Split the tensors at block boundaries, and yield each block as a list of (name, offset, values)."""
+    """Treat the tensors as one flat array, and yield it in slices of `BLOCK` elements; the last may be shorter.
+
+    A slice can span several tensors, so it is a list of (tensor name, offset in the flat array, values).
+    """
     block: list[tuple[str, int, Array]] = []
     start = 0
     for name, array in delta.items():
@@ -103,7 +106,7 @@ def _blocks(delta: Tensors) -> Iterator[list[tuple[str, int, Array]]]:
 
 
 def _drain(blocks: list[int]) -> Iterator[int]:
-    """Pop and yield blocks until the list is empty. Several threads may drain the same list."""
+    """Pop and yield the offsets of array slices until the list is empty. Several threads may drain the same list."""
     while True:
         try:
             block = blocks.pop()
@@ -122,7 +125,7 @@ class _BlockQuantiser:
         self._limit, self._scale = limit, np.float64(scale)
 
     def block(self, name: str, block: Array, q: Int32) -> int:
-        """Clip, scale and round one block of values into the int32 array `q`; return how many were clipped."""
+        """Clip, scale and round a slice of tensor `name` into the int32 array `q`; return how many were clipped."""
         low, high = float(np.minimum.reduce(block)), float(np.maximum.reduce(block))  # NaN, if there is one
         clipped = 0
         if -self._limit <= low and high <= self._limit:

@@ -35,10 +35,13 @@ class Selection(Protocol):
     """A rule that excludes whole updates. Updates are indexed in the order of their participants' ids."""
 
     def products(self, count: int) -> Products:
-        """Return an accumulator for the inner products that the rule needs of `count` updates."""
+        """Return an empty accumulator for the inner products between `count` updates, from which `left_out` decides."""
 
     def left_out(self, products: Products, f: int) -> dict[int, str]:
-        """Return the rejection code of each excluded update, by index."""
+        """Return the rejection code of each update that this rule excludes, by the update's index.
+
+        `products` has the inner products of the quantised updates, whose values have `f` fraction bits.
+        """
 
 
 @dataclass(frozen=True)
@@ -164,7 +167,7 @@ class Rule:
         return tuple(min(number, cap) for number in num_examples)
 
     def divisor(self, num_examples: Sequence[int]) -> int:
-        """Return the number by which the sum is divided to give the mean update."""
+        """Return the divisor that turns the updates' sum into their mean: total weight, or count after trimming."""
         if self.trim is not None:
             return len(num_examples) - 2 * self.trim.each_side(len(num_examples))
         return sum(self.weights(num_examples))

@@ -88,7 +88,10 @@ class UpdateStream:
         return self.refused is None and not self.missing
 
     def read(self, block: memoryview) -> None:
-        """Fill `block` with the bytes of the next values. They are valid only if `usable` is still true."""
+        """Read the update file's next bytes into the buffer `block`; mark the update as missing if the file is short.
+
+        The buffer's content is valid only if `usable` is still true afterwards.
+        """
         if self._file is None:
             return
         if read_into(self._file, block):
@@ -97,18 +100,22 @@ class UpdateStream:
             self.missing = True
 
     def _hash_and_copy(self, data: bytes | memoryview) -> None:
+        """Add bytes just read to the running digest, unless the file is already verified, and to its copy, if any."""
         if not self._trusted:
             self._hash.update(data)
         if self._copy is not None:
             self._copy.write(data)
 
     def check(self, block: Int32) -> None:
-        """Mark the update as rejected if a value in `block` exceeds the task's bound."""
+        """Mark the update as rejected if a quantised value in the array `block` exceeds the task's magnitude bound."""
         if self.usable and quantisation.max_magnitude(block) > self._inputs.bound:
             self.refused = BOUND
 
     def finish(self) -> None:
-        """Verify the digest after the last block, which makes `missing` final, and keep the copy if it matches."""
+        """Check the digest of the fully read update file, and set `missing` if it differs from the expected one.
+
+        If the file was being copied while it was read, and is intact, the copy is renamed to its final path.
+        """
         if self._file is None:
             return
         self.missing = self.missing or not (self._trusted or self._hash.hexdigest() == self.update.digest)
@@ -116,13 +123,16 @@ class UpdateStream:
             self._copied = self._copy.finish()
 
     def verified(self) -> UpdateInput:
-        """Return the update with the fingerprint that `finish` verified, so that it need not be hashed again."""
+        """Return the `UpdateInput` with its file's inode, size and times as `finish` verified them, to avoid rehashing.
+
+        If the file was copied, the result points to the copy. A missing update is returned unchanged.
+        """
         if self._copied is not None:
             return replace(self.update, path=self.update.copy, copy=None, verified=self._copied)
         return self.update if self.missing else replace(self.update, verified=self._found)
 
     def close(self) -> None:
-        """Close the files, and delete the copy unless `finish` verified it."""
+        """Close the update's file, and delete the copy being made of it unless `finish` has verified that copy."""
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -171,7 +181,10 @@ class StartStream:
             raise BlobError(message, code=HEADER)
 
     def verify(self, part: int, parts: int) -> None:
-        """Continue hashing the file up to the end of part number `part`, out of `parts` equal parts."""
+        """Hash more of the starting model's or state's file: up to the end of part `part` of `parts` equal parts.
+
+        This spreads the hashing over the aggregation. `require_verified` then compares the digest with the ledger's.
+        """
         stop = self._blob.size * (part + 1) // parts
         chunk = memoryview(bytearray(_CHUNK))
         while self._hashed < stop:
@@ -190,7 +203,10 @@ class StartStream:
             raise _blob_unavailable_error(self._blob, "it has a different digest")
 
     def state(self, step: ServerStep, offset: int, count: int) -> State:
-        """Return a block of the server optimiser's state at the start of the round, as float64."""
+        """Return the server optimiser's state at the start of the round, for `count` parameters from `offset`.
+
+        The arrays are float64. If the file holds only a model, `step` initialises the state from its weights.
+        """
         slots = self._read_block(offset, count)
         return slots if self.slots else step.init(slots["w"])
 

@@ -37,12 +37,17 @@ def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
 
 
 def _trainer_privacy_budgets(ledger: FLLedger, task: Task) -> dict[str, Budget]:
+    """Return the privacy budget for the task's purpose of each trainer that has one, by MSP ID."""
     budgets = {budget.participant: budget for budget in ledger.records(Budget) if budget.purpose == task.purpose}
     return {trainer: budgets[trainer] for trainer in task.trainers if trainer in budgets}
 
 
 def _charge_counts(ledger: FLLedger, task: Task) -> dict[str, int]:
-    """Count each trainer's privacy budget charges: one for each model that it trained for, plus repeated ones."""
+    """Return how often a task should have charged each trainer's privacy budget, by MSP ID.
+
+    A trainer is charged once for each global model for which it sent an update, and again for each lost update that it
+    replaced with a newly trained one.
+    """
     made = {round_.number: round_.j for round_ in ledger.rounds(task.id)}
     models: dict[str, set[int]] = {}
     for update in ledger.records(Update, {"task": task.id}):
@@ -51,7 +56,10 @@ def _charge_counts(ledger: FLLedger, task: Task) -> dict[str, int]:
 
 
 def _repeated_charges(ledger: FLLedger, task: Task, trainer: str) -> int:
-    """Count a trainer's extra privacy budget charges for lost updates. Without key history, this is at most 1."""
+    """Return how often a trainer's privacy budget was charged again because it had to replace a lost noisy update.
+
+    If the peer keeps no key history, only the newest charge is visible, so the result is at most 1.
+    """
     try:
         versions = [version.record or {} for version in ledger.history(Charge.key_of(task.id, trainer))]
     except (LedgerRefused, EvaluateError):

@@ -43,9 +43,10 @@ class RoundRecords:
 
 
 def check(records: RoundRecords, context: RoundContext) -> Iterator[Finding]:
-    """Yield a finding for each record of a committed round that does not follow from the other records.
+    """Cross-check a committed round's ledger records, and yield a finding for each inconsistency.
 
-    A finding of the kind `undecided` means that the records are not sufficient to decide.
+    This covers the base model, trainer selection, update commitments, aggregation proofs, scores and payments. A
+    finding of the kind `undecided` means that the records are not sufficient to decide.
     """
     if records.model.base != records.round.base:
         yield Finding("base", None, f"round {records.round.number} and its model name different bases")
@@ -76,7 +77,10 @@ def check_escrow(task: Task, head: Head, settlements: Sequence[Settlement], held
 
 
 def check_cumulative_scores(held: Iterable[Standing | Merit], computed: CumulativeScores) -> Iterator[Finding]:
-    """Yield a finding for each organisation whose recorded contribution does not follow from the settlements."""
+    """Yield a finding for each organisation whose cumulative score on the ledger differs from the recomputed one.
+
+    `held` has the ledger's records. `computed` has the scores that follow from the task's settled rounds.
+    """
     recorded = {record.participant: record for record in held}
     for organisation in sorted({*recorded, *computed.changed}):
         was, expected = (_format_cumulative_scores(scores.get(organisation)) for scores in (recorded, computed.changed))
@@ -162,9 +166,11 @@ def _check_turns(held: Mapping[str, int], computed: Mapping[str, int]) -> Iterat
 
 
 def _moved_to_end(before: Round | None, refused: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the trainers that come last in a selection: those rejected in, or absent from, the round before.
+    """Return, in order, the trainers that a round's selection considers last because they failed earlier.
 
-    Absence counts only if that round was aborted.
+    After a committed round `before`, these are the trainers whose updates were rejected through their own fault,
+    according to the codes in `refused`. After an aborted round, they are those that it had already put last, followed
+    by those whose updates were missing in it or rejected through their own fault.
     """
     if before is None:
         return ()
@@ -229,10 +235,10 @@ def _check_scores(records: RoundRecords, openings: Mapping[str, Opening]) -> Ite
 
 
 def _check_scorers(records: RoundRecords, held: Settlement, context: RoundContext) -> Iterator[Finding]:
-    """Yield a finding for each validator whose committed scores a settlement ignored without being allowed to.
+    """Yield a finding for each validator whose scores were wrongly left out when a round's rewards were computed.
 
-    A round may be settled without a validator's scores only after a quorum has voted to settle it, or after the task
-    was cancelled.
+    A round may be settled (paid) without the scores to which a validator has committed only after a quorum has voted to
+    settle it, or after the task was cancelled.
     """
     for attestation, _ in records.attested:
         organisation = attestation.organisation
@@ -312,7 +318,7 @@ def check_missed(
     *,
     ends: bool,
 ) -> Iterator[Finding]:
-    """Yield a finding for each trainer that an aborted round records wrongly as missed, arrived or rejected.
+    """Yield a finding for each trainer whose update an aborted round wrongly lists as missing, arrived or rejected.
 
     Args:
         round_: An aborted round. A committed round does not demote trainers for missing updates.

@@ -121,5 +121,8 @@ def _describe_set_difference(
 
 
 def _attestation_location(attestation: Attestation) -> str:
-    """Return "round N, attempt N, version N" for an attestation, for use in a finding."""
+    """Return "round N, attempt N, version N", which identifies a validator's attestation in an audit finding.
+
+    The version is that of the attestation itself: it rises each time the validator replaces its attestation.
+    """
     return f"round {attestation.round}, attempt {attestation.attempt}, version {attestation.version}"

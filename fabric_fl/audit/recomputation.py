@@ -206,7 +206,11 @@ class RoundStart:
 
     @classmethod
     def after(cls, task_inputs: TaskInputs, record: Model, outcome: AggregationResult | Finding) -> Self:
-        """Return the starting point after a committed round whose recomputation gave `outcome`."""
+        """Return the model and optimiser state from which the audit recomputes the round after a committed one.
+
+        These are the recomputed files in `outcome` if their digests match the ledger's `record`. Otherwise the
+        committed files are fetched, and the recomputed ones, if any, are kept as a fallback.
+        """
         if isinstance(outcome, Finding):
             return cls(record.digest, _committed_files(task_inputs, record))
         files = outcome.model, outcome.state
@@ -248,10 +252,11 @@ def _committed_files(task_inputs: TaskInputs, record: Model) -> Files | Finding:
 
 
 def check_by_kind(task: Task, before: Files | Finding, result: AggregationResult | Finding) -> Iterator[Finding]:
-    """Run the model kind's own audit check, if any; yield a finding if a model cannot follow from the last.
+    """Run the audit check specific to the task's kind of model, if any, on the models before and after a round.
 
-    This check can fail even if the updates were aggregated correctly: for example, if one organisation sent decision
-    trees that differ from those of the other organisations.
+    Yield a finding if the new model is not a valid successor of the previous one. This can happen even if the updates
+    were aggregated correctly: for example, if one organisation sent decision trees that differ from those of the other
+    organisations.
     """
     replay = kind_of(task.model.kind).replay
     if not replay or task.data is None or isinstance(before, Finding) or isinstance(result, Finding):

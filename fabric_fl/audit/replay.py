@@ -176,6 +176,11 @@ class Replay:
     def _replay_committed_round(
         self, round_: Round, before: Round | None, refused: Mapping[str, str], *, last: bool
     ) -> RoundReplay:
+        """Recompute a committed round, check its ledger records, and return the audit's findings as a `RoundReplay`.
+
+        This also sets the model from which the next round's recomputation starts. With `last`, the task's escrow,
+        cumulative scores and privacy budgets are checked too.
+        """
         records = self._read_round_records(round_, before, refused)
         record = records.model
         findings = list(check(records, self._context))
@@ -224,7 +229,11 @@ class Replay:
 def _read_task_accounts(
     ledger: FLLedger, task: Task
 ) -> tuple[tuple[ScoredRound, ...], Head, int, tuple[Standing | Merit, ...]]:
-    """Return a consistent snapshot of settlements, head, escrow and scores, even while the task is running."""
+    """Return a task's scored rounds, status record (`Head`), tokens in escrow and cumulative scores.
+
+    They are read again until the status and escrow stay the same, so they are consistent even while the task is
+    running.
+    """
     while True:
         head, held = ledger.status(task.id).head, ledger.record(Escrow.key_of(task.id))
         scores = ledger.scores(task.id).rounds
@@ -272,7 +281,10 @@ def _outcomes(of: Model | AggregationResult) -> dict[str, str]:
 
 
 def _split_findings(findings: list[Finding]) -> tuple[tuple[Finding, ...], tuple[Finding, ...], tuple[Finding, ...]]:
-    """Split findings into errors, outvoted dissents, and questions that the records cannot decide."""
+    """Split audit findings into errors, disagreements that changed no model, and checks that could not be decided.
+
+    The disagreements are attestations that the quorum outvoted, and conflicting digests in a multi-party computation.
+    """
     outvoted, undecided = ("dissent", "exchange"), ("undecided",)
     wrong = tuple(finding for finding in findings if finding.what not in (*outvoted, *undecided))
     others = (tuple(finding for finding in findings if finding.what in kinds) for kinds in (outvoted, undecided))

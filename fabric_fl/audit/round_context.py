@@ -54,7 +54,11 @@ class RoundContext:
         return _true_if_both_else_none(_true_if_both_else_none(joined, declared), self._always_active(trainer))
 
     def _joined(self, trainer: str) -> bool | None:
-        """Return False if the trainer never joined, None if it joined at an unknown time, True if it need not join."""
+        """Return whether a trainer met the task's requirement to join before being selected; None if that is unknown.
+
+        The result is True if the task has no such requirement, and False if the trainer never joined. If it did join,
+        the records do not show in which round, so the result is None.
+        """
         if not self._task.joined:
             return True
         if self._present is None:
@@ -82,7 +86,10 @@ class RoundContext:
         return True if all(reaching) and not revoked else None
 
     def could_settle_early(self, round_: Round) -> bool:
-        """Return whether a quorum's votes or a cancellation allowed a round to be paid with scores still unrevealed."""
+        """Return whether a round's rewards could be paid before all its validators had revealed their scores.
+
+        That is allowed if a quorum of the validators voted to settle the round, or if the task was cancelled.
+        """
         voters = {vote.organisation for vote in self._votes(round_, SETTLE)}
         if len(voters & {*round_.validators}) >= round_.q:
             return True
@@ -93,7 +100,10 @@ class RoundContext:
         return tuple(vote for vote in self._votes(round_, ABORT) if vote.organisation in round_.validators)
 
     def earlier_versions(self, newest: Attestation) -> tuple[Attestation, ...] | None:
-        """Return the earlier versions of an attestation, the newest first; None where the peer keeps no history."""
+        """Return the attestations that a validator made for the same round before it replaced them with `newest`.
+
+        The most recent comes first. Return None if the peer keeps no key history.
+        """
         if newest.version == 1:
             return ()
         versions = self._record_versions(newest.key)
@@ -114,7 +124,10 @@ class RoundContext:
         return self._ledger.records(Vote, of)
 
     def _always_active(self, trainer: str) -> bool | None:
-        """Return True if the ledger's history shows that a trainer has always been active, otherwise None."""
+        """Return True if the ledger's history shows that a trainer was never suspended or withdrawn, otherwise None.
+
+        None means that the audit cannot determine whether the trainer was active in a particular round.
+        """
         if trainer not in self._active:
             states = self._record_versions(Participant.key_of(trainer))
             always = bool(states) and all(state.get("status") == ACTIVE for state in states or ())
@@ -130,4 +143,5 @@ class RoundContext:
 
 
 def _true_if_both_else_none(first: bool | None, other: bool | None) -> bool | None:
+    """Return True if both values are True, and otherwise None, which stands for "unknown"."""
     return True if first and other else None

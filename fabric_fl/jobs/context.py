@@ -126,7 +126,7 @@ class OrganisationContext:
             self.table.belongs_to(self.private, self.rules)
 
     def trainer_in(self, task: Task) -> Trainer:
-        """Return the trainer to use in a task: the organisation's, or one for the task's kind of model on its data."""
+        """Return the organisation's trainer, wrapped in an adapter if the task's kind of model needs one."""
         require_kind(task.model.kind, task.model.architecture)
         return trainer_in(task.model.kind, self.trainer, self.private)
 

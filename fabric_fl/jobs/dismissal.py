@@ -35,14 +35,21 @@ class Dismissal:
         self._last: TaskStatus | None = None
 
     def on_ledger(self) -> bool:
-        """Return whether the ledger shows that the organisation has left; False between two polls."""
+        """Return whether the ledger shows that the organisation has left the network.
+
+        The ledger is queried at most every `_LOOK_S` seconds. Calls in between return False.
+        """
         if self._clock() < self._next:
             return False
         self._next = self._clock() + _LOOK_S
         return self._has_left()
 
     def has_left(self, status: TaskStatus) -> bool:
-        """Return whether the organisation has left. If the status stops changing, also ask the other peers."""
+        """Return whether the organisation has withdrawn from the network or was removed from the channel.
+
+        A removed organisation's peer receives no more blocks. So if the task's `status` has not changed for
+        `_SILENCE_S` seconds, the other organisations' peers are asked too.
+        """
         if self.on_ledger():
             return True
         if status != self._last:

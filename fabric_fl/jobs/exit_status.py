@@ -45,7 +45,10 @@ class ExitStatus:
 
 @contextmanager
 def recording_exit_status(private: Path, task: str) -> Iterator[None]:
-    """Record the exit status of the `with` block. The caller must hold the task's lock; see `job_lock`."""
+    """Write to the task's private folder whether the `with` block succeeded, or which `FabricFLError` it raised.
+
+    Other exceptions leave no exit status. The caller must hold the task's lock; see `job_lock`.
+    """
     clear_exit_status(private, task)
     file = private / task / _FILE
     try:

@@ -223,7 +223,10 @@ class Journal:
         _write_json_object(self._folder / _MASKING, asdict(entry))
 
     def keep_masked(self, round_number: int) -> None:
-        """Keep a copy of a masked update that moves to the store, so that a repeated round needs no new training."""
+        """Keep a private copy of a round's masked update before its file is moved to the blob store.
+
+        If the round is aborted and repeated, the copy is masked anew, so that no new training is needed.
+        """
         path = self.update_path(round_number)
         kept = path.with_name(_PUBLISHED)
         with writing(kept):
@@ -239,7 +242,10 @@ class Journal:
         return path if path.exists() else path.with_name(_PUBLISHED)
 
     def forget_masked(self, base: str | None = None) -> None:
-        """Delete the kept copies of published masked updates, except those trained from the model digest `base`."""
+        """Delete this task's private copies of published masked updates, which `keep_masked` made.
+
+        If `base` is given, updates that were trained from the model with that digest are kept.
+        """
         for path in self._folder.glob(f"*/{_PUBLISHED}"):
             fields = _read_json_object(path.with_name("update.json"))
             if base is None or fields is None or fields["base"] != base:

@@ -23,7 +23,10 @@ class MissedRounds:
             self._watched.add(self._last_round)
 
     def observe(self, status: TaskStatus) -> None:
-        """Notify the user of each round missed because of an outage, once its payments are known or the task ends."""
+        """Track the rounds that ran during an outage, and notify the user of each one that this organisation missed.
+
+        A round is reported once its payments are known or the task has ended.
+        """
         number, ended = status.round.number, self._context.outage_ended()
         if ended != self._outage_ended:
             self._watched.update(range(self._last_round or number, number + 1))

@@ -26,7 +26,12 @@ class NotNamedError(FabricFLError):
 
 
 def require_ready(context: JobContext) -> None:
-    """Raise an error that says why the organisation cannot, or must not, take part in a task."""
+    """Check before a job starts that the organisation can and may take part in the task; raise an error if not.
+
+    The checks cover the organisation's role, its privacy budgets and, for a trainer with a table, the analysis plan,
+    the initial counts and the table's fit to the task. If the ledger shows less privacy budget spent than the local
+    record does, the ledger is corrected.
+    """
     member, task = context.organisation, context.task
     waived(context.options.accept)  # A misspelt name must not show only in round 3.
     require_understood(task, "your job cannot take part")
@@ -45,7 +50,12 @@ def require_ready(context: JobContext) -> None:
 
 
 def _require_role(member: OrganisationContext, task: Task) -> None:
-    """Reject an organisation that has withdrawn, has no role in the task, or accepts only masked tasks."""
+    """Raise an error if this organisation may not act as a trainer or validator in the task.
+
+    It may not if it has withdrawn from the network, if it is neither named in the task nor elected or proposed as a
+    validator, or if it is set to `masked_only` and would train in an unmasked task. A trainer that has not declared its
+    data for the task's purpose only gets a warning.
+    """
     if member.ledger.participant(member.msp_id).status == WITHDRAWN:
         raise LedgerRefused("FL-PARTICIPANT-INACTIVE", f"{member.msp_id} has withdrawn")
     if member.masked_only and member.msp_id in task.trainers and task.masking is None:

@@ -120,13 +120,16 @@ class Retention:
         self._reveals = {number: reveals for number, reveals in self._reveals.items() if number > expired.rounds}
 
     def _cache_update_digests(self, status: TaskStatus) -> None:
-        """Cache the digests of a round's updates once all submitted updates are revealed."""
+        """Remember the digests of the current round's updates, so that deleting them later needs no ledger query.
+
+        This happens only once all submitted updates are revealed, and only while the cache has room.
+        """
         opened = status.sealed and status.reveals.keys() >= set(status.submitted)
         if opened and len(self._reveals) * len(status.reveals) < _MAX_CACHED_DIGESTS:
             self._reveals[status.round.number] = status.reveals
 
     def _batch_size(self, status: TaskStatus) -> int:
-        """Return the number of rounds to delete per batch; 1 for a large model."""
+        """Return how many old rounds' files to delete in one batch: fewer for larger models, but at least 1."""
         files = len(status.round.selected) + 3  # the state is twice as large as the model
         return max(1, min(_ROUNDS_PER_BATCH, _BATCH_BYTES // (files * self._context.task.model.size)))
 
@@ -197,7 +200,11 @@ class Retention:
         return header.metadata.get("task") == self._context.task.id
 
     def _track_best(self, number: int, expired: ExpiredRounds) -> None:
-        """Remember a settled round's model if it has the lowest loss so far, so that it is not deleted."""
+        """Record round `number`'s model in `expired` as the best one if its loss is the lowest so far.
+
+        The best model is exempt from deletion. The loss is read from the round's `Settlement`, the ledger record of its
+        payments and metrics. In any case, the round is removed from `expired.unsettled`.
+        """
         digest = expired.unsettled.pop(str(number))
         try:
             settlement = Settlement.from_json(
@@ -217,7 +224,11 @@ class Retention:
                 expired.left.remove(digest)
 
     def _needed_digests(self, status: TaskStatus) -> frozenset[str]:
-        """Return the digests of models and optimiser states to keep, for all tasks with this task's model size."""
+        """Return the digests of the models and optimiser states that must not be deleted from the blob store.
+
+        These are the initial, best and recent ones of this task, and of every other task whose model has the same size
+        in bytes, because such a task could use the same blob.
+        """
         context = self._context
         digests = set(_retained_digests(context.models, status.task, status.head))
         for task in context.ledger.tasks():

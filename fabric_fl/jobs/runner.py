@@ -136,7 +136,10 @@ class Job:
             self._options.on_status(status)
 
     def _finish_task(self, status: TaskStatus) -> None:
-        """Delete the task's masking key, and notify the user if it was cancelled or stopped for lack of a metric."""
+        """Delete an ended task's masking key, and notify the user if the task ended abnormally.
+
+        That is the case if it was cancelled, or if it stopped because its early-stopping metric was not measured.
+        """
         self._context.journal.forget_masking()  # nothing is masked for this task any more
         if status.state == CANCELLED:
             self._member.notify(_cancellation_notice(status))
@@ -150,7 +153,7 @@ class Job:
         return self._member.model(self._context.task.id, number)
 
     def _leave(self, status: TaskStatus) -> CommittedModel:
-        """Return the newest model that can still be read after the channel has dismissed this organisation."""
+        """Record that this organisation has left the network, and return the newest model that it can still read."""
         context, number = self._context, status.head.j
         with contextlib.suppress(FabricFLError):  # this job may have committed one since
             number = context.ledger.latest_model(context.task.id).j

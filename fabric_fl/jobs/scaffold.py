@@ -98,7 +98,11 @@ class Scaffold:
         self._save(_State(j, self._started.correction, update, length, self._started.weight))
 
     def catch_up(self, newest: int) -> None:
-        """Add the last trained round to the stored gradient correction now, before that round's models are deleted."""
+        """Update the stored SCAFFOLD correction with the last round in which this organisation trained.
+
+        The update needs that round's global models, so it is made before they are deleted rather than at the next
+        training. `newest` is the number of the newest committed model.
+        """
         if self._is_first_rule or newest == self._caught_up:
             return
         if self._stored.numbers()[-1:] <= [newest] and (stored := self._load()) is not None and stored.length:
@@ -122,12 +126,18 @@ class Scaffold:
         return _State(state.number, [kept * h + step * (s - d) for h, s, d in parts], mean, 0.0, largest)
 
     def _steps_times_learning_rate(self, j: int, examples: int) -> float:
-        """Return the number of local steps that `examples` examples take for model `j`, times the learning rate."""
+        """Return SCAFFOLD's divisor K * r: the number of local training steps times the learning rate.
+
+        The steps are those of an organisation with `examples` examples in the round that produces global model `j`.
+        """
         task = self._context.training.for_round(j)
         return task.epochs * math.ceil(examples / task.batch_size) * float(task.learning_rate)
 
     def _weight_in(self, model: Model) -> tuple[float, int]:
-        """Return the organisation's weight in a model's sum, and the most examples that any update in it had."""
+        """Return this organisation's aggregation weight in a committed model, and the largest number of examples.
+
+        The second value is the maximum over all organisations whose updates the model includes.
+        """
         context = self._context
         summands: Sequence[Mapping[str, int]]
         if context.task.masking is None:
@@ -145,7 +155,9 @@ class Scaffold:
         return weights[own] * summands[own][context.msp_id] / totals[own], most
 
     def _mean_update(self, model: Model) -> list[Array] | None:
-        """Return the mean update that made a model; None if that model or the one before it has been deleted.
+        """Return the mean update of a model's round: the previous model minus this one, over the server learning rate.
+
+        Return None, and notify the user, if either model has been deleted.
 
         Raises:
             BlobUnavailableError: A model is missing but may still become available, so the job waits.

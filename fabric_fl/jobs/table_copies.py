@@ -12,7 +12,10 @@ from fl_chaincode.records import RUNNING, Head
 
 
 def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
-    """Delete the table copies of analyses that are no longer running, except the newest copy."""
+    """Delete the private copies of this organisation's table that were kept for analyses that have now ended.
+
+    The newest copy is kept.
+    """
     DifferencingGuard(private).forget_copies(partial(_is_task_running, ledger))
 
 

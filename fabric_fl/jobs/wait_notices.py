@@ -49,7 +49,9 @@ class Announcer:
         self._refusals: set[Refusal] = set()
 
     def observe(self, status: TaskStatus, refused: Iterable[Refusal] = (), unpublished: tuple[str, ...] = ()) -> None:
-        """Report a change in whom the task waits for: at once if they have not joined, otherwise after a delay.
+        """Notify the user of rejected updates, and of changes in which organisations the task is waiting for.
+
+        A wait for organisations to join is reported at once, and other waits only after they have lasted a while.
 
         Args:
             status: The task's current status.
@@ -79,7 +81,10 @@ class Announcer:
             self._notify(Waiting(with_names(f"{name_of(status.task)} " + notice, self._ledger)))
 
     def _has_stopped(self, status: TaskStatus) -> bool:
-        """Return whether the task can never continue, and report it once. The ledger is asked only now and then."""
+        """Return whether the task can never continue, and notify the user when the reason for that is new.
+
+        The ledger is queried at most every `_CHECK_S` seconds. In between, the last answer is returned.
+        """
         if time.monotonic() >= self._next_check:
             before, self._stop = self._stop, stopped(self._ledger, status)
             self._next_check = time.monotonic() + _CHECK_S
@@ -96,7 +101,10 @@ class Announcer:
                 self._notify(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
 
     def _without_own_organisation(self, wait: Wait) -> Wait:
-        """Remove this organisation from the list of those that a task waits for, unless the task is at a standstill."""
+        """Return `wait` without this organisation among those waited for, so that a job does not report itself.
+
+        A `Standstill`, which no organisation can end by starting its job, is returned unchanged.
+        """
         if isinstance(wait, Standstill):  # this job cannot end it, so it concerns this organisation too
             return wait
         return Wait(

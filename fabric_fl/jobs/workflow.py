@@ -38,7 +38,8 @@ def run(
 ) -> CommittedModel:
     """Take part in a task, including the record counts before it and any follow-up tasks. Return its newest model.
 
-    `then` is called with the task when it has ended, in the process that sends the organisation's transactions.
+    If several processes train together for the organisation, only one of them sends transactions. That process calls
+    `then` with the ended task, unless the job was stopped or the organisation has left.
     """
     member.has_left = False
     together = abilities(member.trainer).together  # several processes that train as one

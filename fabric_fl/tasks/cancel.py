@@ -7,7 +7,10 @@ from fl_chaincode.records import RUNNING
 
 
 def end_task(ledger: FLLedger, task: str) -> bool:
-    """End a cancelled task at once if its round has no update; return whether it has finished and is settled."""
+    """End a cancelled task at once by aborting its current round, unless a trainer has already submitted an update.
+
+    Return whether the task has finished and all its rounds have been paid.
+    """
     status = ledger.status(task)
     if status.head.status == RUNNING and not status.submitted:
         try:

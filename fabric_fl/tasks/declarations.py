@@ -102,7 +102,10 @@ def _declare_once(
 
 
 def is_plain(declaration: Declaration, data: Path) -> bool:
-    """Return whether a data declaration has this file's unkeyed SHA-256, as earlier versions wrote it."""
+    """Return whether a data declaration's digest is this file's plain SHA-256, as older fabric-fl releases wrote it.
+
+    Current releases declare a keyed digest (HMAC) instead.
+    """
     return declaration.digest == plain_digest(data)
 
 

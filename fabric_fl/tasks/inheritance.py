@@ -56,9 +56,10 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
 
 
 def _inherit_nested_settings(name: str, earlier: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
-    """Fill in a nested field such as `training` from the earlier task, except settings of a changed choice.
+    """Return the settings `given` for a field such as `training`, completed with those of the earlier task.
 
-    For example, the earlier learning rate is not kept if the optimizer changes.
+    Settings that belong to an option that has changed are not inherited. For example, the earlier learning rate is not
+    kept if the optimizer changes.
     """
 
     def is_changed(setting: str) -> bool:

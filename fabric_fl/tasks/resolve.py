@@ -92,8 +92,9 @@ def _as_task_record(spec: Mapping[str, Any], existing: Task) -> dict[str, Any] |
 
 
 def _with_original_defaults(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) -> dict[str, Any]:
-    """Return `spec` with the existing task's values in the fields `defaults`, which the task file omits.
+    """Return `spec` with the fields named in `defaults` set to the values that the existing task was given.
 
+    The task file omits those fields, so this keeps an unchanged file equal to its task if a release changes a default.
     If `spec` differs from the existing task in its other fields, it is returned unchanged.
     """
     wanted = _as_task_record(spec, existing)

@@ -276,7 +276,11 @@ def _default_horizon_rounds(spec: Mapping[str, Any]) -> int:
 
 
 def _default_min_updates(spec: Mapping[str, Any]) -> int:
-    """Return the default `min_updates`: a majority, a whole masked group, and over twice the Byzantine trainers."""
+    """Return the default for `min_updates`, the fewest updates from which a round may produce a model.
+
+    It is the largest of three numbers: a majority of the `k` trainers selected per round, the size of a masking group
+    (at most `k`), and one more than twice the number of Byzantine trainers that the aggregation rule tolerates.
+    """
     groups, byzantine, k = (
         _nested_setting(spec, "masking", "groups"),
         _nested_setting(spec, "aggregation", "byzantine"),

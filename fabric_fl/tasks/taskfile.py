@@ -89,7 +89,10 @@ class TaskDraft:
     uninherited: Callable[[], TaskDraft] | None = field(default=None, repr=False, compare=False)
 
     def with_terms(self, terms: DataSpec) -> TaskDraft:
-        """Return a copy with a new data specification, which has the initial counts, and the model rebuilt for it.
+        """Return a copy of the draft with the data specification `terms`, which includes the initial record counts.
+
+        Unless the model was supplied ready-made, its architecture and initial weights are rebuilt for that
+        specification.
 
         Raises:
             FabricFLError: The requested model cannot be built from these counts.

@@ -146,7 +146,11 @@ def name_of(task: Task) -> str:
 
 
 def question_name(task: str, kind: str, data: str | None = None) -> str:
-    """Return the name of the question to which a task belongs, from the task's ID, kind of model and `data`."""
+    """Return the ID of the main task to which a task belongs. That ID is also the name of their question.
+
+    A question consists of a main task and its auxiliary tasks, such as the initial record counts. `task` is the task's
+    ID, `kind` its kind of model, and `data` its data specification as JSON text.
+    """
     if kind == COUNTS:
         return counted_task(task)
     if kind == BENEFIT:

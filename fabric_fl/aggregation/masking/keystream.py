@@ -55,7 +55,7 @@ class PairMask:
         )
 
     def replacing(self, other: Self) -> Self:
-        """Return the mask that removes `other` and applies this mask in its place."""
+        """Return a mask that, added to values masked with `other`, leaves them masked with this mask instead."""
         return type(self)(self.added + other.subtracted, self.subtracted + other.added)
 
     def apply(self, values: Int32) -> None:
@@ -69,7 +69,10 @@ class PairMask:
         pipeline.run([Step(work, ordered=False)], threads, threads)
 
     def apply_to_blocks(self, values: Int32, starts: Iterable[int]) -> None:
-        """Add the mask to the blocks at the offsets in `starts`, an iterator that several threads may share."""
+        """Add the mask in place to the slices of `values` that begin at the offsets in `starts`, modulo 2^32.
+
+        Each slice has up to `BLOCK` elements. Several threads may share one iterator `starts` to divide the work.
+        """
         ciphers: list[tuple[CipherContext, np.ufunc]] = [(_aes_ctr_encryptor(secret), np.add) for secret in self.added]
         ciphers += [(_aes_ctr_encryptor(secret), np.subtract) for secret in self.subtracted]
         stream = np.empty(min(values.size, BLOCK), np.uint32)

@@ -101,7 +101,10 @@ def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
 
 
 def _rehearsal_number(ledger: FLLedger, task: str, group: tuple[str, ...], me: str) -> int:
-    """Return the number of the masking test to join: the newest if this organisation is missing, else the next."""
+    """Return the number of the secure aggregation test that the organisation `me` should join.
+
+    That is its group's newest test if `me` has not yet published a record in it, and otherwise the next number.
+    """
     published = [
         (record.number, record.participant)
         for record in ledger.records(Rehearsal, {"task": task})

@@ -87,7 +87,10 @@ class MaskedRole:
         context.done("joined", status.round.number)
 
     def join_again(self, status: TaskStatus) -> bool:
-        """Rejoin an analysis that waits for new patients if the table's version has changed; return whether it did."""
+        """Join a repeated analysis again to announce a new version of this organisation's table; return whether it did.
+
+        This applies only while the analysis is waiting for organisations to have new patients.
+        """
         if status.renewal is None or status.renewal.last == self._compared:
             return False
         self._compared = status.renewal.last
@@ -146,9 +149,11 @@ class MaskedRole:
             logger.warning("%s: %s", self._context.task.id, case)
 
     def _require_no_exposure_by_weights(self) -> None:
-        """Raise an error if, given the members' weights and table versions, comparing masked sums exposes an update.
+        """Raise ExposureError if subtracting other masked tasks' sums from this task's would reveal a member's update.
 
-        Exposure that follows merely from who takes part in which task was checked before this organisation joined.
+        This covers the cases that arise from the members' aggregation weights and from which version of its table each
+        member uses. Those that follow merely from who takes part in which task were checked before this organisation
+        joined. The user can waive this check.
         """
         task, others = self._context.task, self._masked_tasks()
         known = {(case.member, case.to) for case in others.exposed(task, use_weights=False)}
@@ -167,15 +172,19 @@ class MaskedRole:
         return MaskedTasks(self._context.ledger, same_populations=self._same_populations())
 
     def _same_populations(self) -> frozenset[str]:
-        """Return the IDs of other patient populations that, by the data manager's answers, may overlap this task's."""
+        """Return the IDs of other patient populations that may include the same people as this task's population.
+
+        This follows from what the organisation has stated about its patients, as stored in its private folder.
+        """
         population, private = population_in(self._context.task), self._context.private
         return frozenset() if private is None else Patients.as_answered(population, private).same_populations
 
     def _reject_exposures(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
-        """Raise ExposureError for updates that comparing masked sums would expose; only warn if that is waived.
+        """Raise ExposureError for updates that subtracting masked tasks' sums would reveal; only warn if waived.
 
-        An exposure counts if it concerns this organisation or one that does not train in the task, or if only this
-        organisation can detect it, because it knows that two populations share patients.
+        `shown` lists these updates. One counts if it belongs to this organisation or to one that does not train in the
+        task. It also counts if only this organisation can detect the risk, because it knows that two patient
+        populations overlap. `remedy` returns the advice for the error.
         """
         context = self._context
         concerned = exposures_to_accept(context.task, shown, context.msp_id)
@@ -308,7 +317,10 @@ class MaskedRole:
         return {record.participant: record for record in records}
 
     def opened(self, number: int) -> str:
-        """Return the ID of the transaction that opened a round; "" if the task's masks are not derived from it."""
+        """Return the ID of the transaction that opened round `number`, which is an input to that round's masks.
+
+        Return "" if the task is not masked, or uses the first version of the masking protocol, which lacks this input.
+        """
         context = self._context
         if context.task.masking is None or context.task.masking.v is None:
             return ""

@@ -81,11 +81,16 @@ class Scorer:
         return entry
 
     def _leave_one_out_scores(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
+        """Score each included update by comparing the round's model with one aggregated without that update."""
         folder = self._context.journal.folder(round_.number)
         return score_round(inputs, result, self._worker, self._holdout_metrics, folder, self._score_scale(round_))
 
     def _gradient_based_scores(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
-        """Score each update by its estimated reduction of the held-out loss, and by how much of that is new."""
+        """Score each update by how much it is estimated to reduce the held-out loss, and by how original it is.
+
+        Originality is judged against other updates, including those of the previous model and of aborted rounds. The
+        estimate uses the gradient on the held-out records if the trainer provides it, and otherwise losses.
+        """
         trainer, task = self._context.trainer, self._context.training
         method = abilities(trainer).holdout_gradient
 

@@ -27,7 +27,11 @@ class SettlerRole:
         return any(self._context.msp_id in unsettled.round.validators for unsettled in status.unsettled)
 
     def openings(self, status: TaskStatus) -> list[dict[str, Any]]:
-        """Return the scores that this organisation has yet to reveal, in the format of an attestation's `openings`."""
+        """Return the scores that this validator has committed to by hash but not yet revealed, one entry per round.
+
+        Each entry has the round's number, nonce, scores and metrics, as the `openings` argument of an attestation
+        needs.
+        """
         owed = []
         for unsettled in status.unsettled:
             opening = self._unrevealed_scores(unsettled)

@@ -48,10 +48,10 @@ class CustomRole(Protocol):
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """How many more calls of each contract function must come before there is something to do."""
+        """How many more calls of each contract function, by name, this role waits for before its next step."""
 
     def act(self, status: TaskStatus) -> bool:
-        """Take the steps that are due from this organisation; return whether there was one."""
+        """Do the work that the task currently needs from this organisation, and return whether there was any."""
 
 
 class TrainerRole:
@@ -76,7 +76,10 @@ class TrainerRole:
         self._custom: CustomRole | None = import_object(role)(context, self._masked) if role else None
 
     def act(self, status: TaskStatus) -> bool:
-        """Take the steps that the round waits for from this organisation; return whether there was one."""
+        """Take this trainer's next step in the task: join, train and submit an update, or reveal that update.
+
+        Return whether a step was taken. If the task's kind of model has a `CustomRole`, that role acts instead.
+        """
         round_ = status.round
         if self._custom is not None:
             return self._custom.act(status)
@@ -134,11 +137,16 @@ class TrainerRole:
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """The number of calls of each contract function to wait for before acting; empty if unknown."""
+        """How many calls of each contract function, by name, this role waits for before its next step.
+
+        Only a `CustomRole`, such as a party of a linked analysis, gives these numbers. Otherwise the mapping is empty.
+        """
         return {} if self._custom is None else self._custom.awaited
 
     def require_result(self) -> None:
-        """Raise the error, if any, with which a special role such as a linked analysis's party has failed.
+        """Raise the error that left the task without a result, if this organisation's `CustomRole` has recorded one.
+
+        Such a role, for example a party of a linked analysis, replaces ordinary training for some kinds of model.
 
         Raises:
             FabricFLError: The reason why there is no result.
@@ -153,7 +161,11 @@ class TrainerRole:
         return self._is_trainer_ready(round_.j - 1, self._seed(round_.j, round_.number))
 
     def _is_trainer_ready(self, number: int, seed: int | None = None) -> bool:
-        """Return whether the trainer can respond without waiting for others, so that the job's loop is not blocked."""
+        """Return whether calling the trainer on global model `number` would return without waiting for others.
+
+        A call that waits would block the job's loop. With a `seed`, the question is about the trainer's `train`;
+        without one, about its `check` and `num_examples`. A trainer without `answers_at_once` is always ready.
+        """
         answers = abilities(self._context.trainer).answers_at_once
         if answers is None:
             return True
@@ -163,7 +175,11 @@ class TrainerRole:
         return bool(answers(self._context.training.for_round(number + 1), self._awaited[1], seed))
 
     def _seed(self, j: int, number: int) -> int:
-        """Return the training seed. In a masked task it depends on the model, so a repeated round has the same one."""
+        """Return the random seed for local training in round `number`, which produces global model `j`.
+
+        In a masked task the seed depends on `j` and not on the round, so that repeating an aborted round uses the same
+        seed.
+        """
         context = self._context
         return training_seed(context.task.lot, number if context.task.masking is None else j, context.msp_id)
 
@@ -181,7 +197,9 @@ class TrainerRole:
             self._rehearse_noise(model)
 
     def _rehearse_noise(self, initial: ModelBlob) -> None:
-        """As the task's creator, try its differential privacy noise on local records before any budget is spent.
+        """Simulate the task's DP training on local records, to detect excessive noise before privacy budget is spent.
+
+        Only the task's creator does this, and it can waive the check.
 
         Raises:
             ModelError: With this noise, the model is no better than a constant prediction.
@@ -210,11 +228,13 @@ class TrainerRole:
             )
 
     def _awaits_sponsor(self, status: TaskStatus) -> bool:
-        """Return whether to withhold the update because the first two noisy models are no better than a baseline.
+        """Return whether to withhold this organisation's update until the creator confirms a poorly learning DP task.
 
-        The task's creator then gets a ModelError that asks whether to continue, and confirms by sending its own update.
-        Until then, an organisation on whose records the models are no better than the baseline sends no update and
-        spends no privacy budget.
+        This applies if the first two models are no better than a constant prediction on this organisation's records.
+        While it waits, the organisation spends no privacy budget. The creator confirms by sending its own update.
+
+        Raises:
+            ModelError: This organisation is the creator, and must decide whether the task should continue.
         """
         context, task, round_ = self._context, self._context.task, status.round
         if task.privacy is None or round_.j != _TRIAL_MODELS + 1 or context.journal.update(round_.number) is not None:
@@ -316,6 +336,7 @@ class TrainerRole:
         return entry
 
     def _train_and_quantise_update(self, round_: Round) -> UpdateBlob:
+        """Train on local data and return the round's unmasked, quantised update. Also store any SCAFFOLD state."""
         quantisation, result = self._context.task.quantisation, self._train_locally(round_.j, round_.number)
         update = make_update(
             result,
@@ -357,9 +378,10 @@ class TrainerRole:
         return None
 
     def _train_locally(self, j: int, number: int) -> TrainResult:
-        """Train from global model `j` - 1 on this organisation's data in round `number`, and return the result.
+        """Train on this organisation's data, starting from global model `j` - 1, and return the `TrainResult`.
 
-        In a masked task, the result depends on `j` and not on the round.
+        `j` numbers the model to be produced and `number` the round; they differ once a round has been aborted. In a
+        masked task, the random seed depends on `j` and not on the round.
         """
         context = self._context
         model = context.models.read(j - 1)
@@ -376,7 +398,10 @@ class TrainerRole:
         return result
 
     def _submit(self, round_: Round, entry: UpdateEntry) -> None:
-        """Put the update's commitment hash on the ledger, or with `sending: sealed` its digest and size."""
+        """Submit an update to the round by putting a commitment, a hash that hides its digest, on the ledger.
+
+        In a task with `sending: sealed`, the ledger gets the update's digest and size directly instead.
+        """
         context = self._context
         self._publisher.sync()
         if context.spending is not None:
@@ -447,10 +472,10 @@ def _inherit_own_layers(context: JobContext) -> None:
 
 
 def _example_filter(context: JobContext) -> ExampleFilter | None:
-    """Return the filter of training records that stops a comparison of masked tasks from exposing single patients.
+    """Return a filter of training records that keeps differences between masked tasks' sums from exposing a patient.
 
-    Return None if no filter is needed: analyses have their own guard, noise hides single records, and unmasked updates
-    are readable anyway.
+    Return None if no filter is needed: statistical analyses have a separate protection against such differencing, DP
+    noise hides single records, and unmasked updates are readable anyway.
     """
     task = context.task
     if task.masking is None or task.privacy is not None or kind_of(task.model.kind).adapter:

@@ -43,7 +43,10 @@ class UpdateFetcher:
         self.fetching = False
 
     def await_handover(self, updates: Iterable[UpdateInput]) -> None:
-        """Wait briefly for updates that members are moving into local directories, which is faster than fetching."""
+        """Wait briefly for updates whose authors are still moving them into blob stores on this file system.
+
+        Reading an update from such a directory is faster than downloading it.
+        """
         deadline = time.monotonic() + _HANDOVER_WAIT_S
         for update in updates:
             while self._reader.awaits(update.digest, update.size, update.participant) and time.monotonic() < deadline:
@@ -56,13 +59,14 @@ class UpdateFetcher:
         directory: Path | None,
         wait_s: float | None = None,
     ) -> tuple[UpdateInput, ...]:
-        """Return the updates that are available, each with the path from which to read it.
+        """Locate or download a round's updates, and return the available ones, each with the path of its file.
 
         Args:
             updates: The revealed updates that have a valid size.
             sources: Function from a participant to the MSP IDs whose stores to try for its update, in order.
-            directory: The folder into which the aggregation copies updates from others' directories; None to fetch them
-                now, while further updates are awaited.
+            directory: The folder into which the aggregation will copy updates that it reads directly from other
+                organisations' local directories. With None, those updates are fetched now, which saves time while
+                further updates are still awaited.
             wait_s: Seconds to wait for stores behind a URL; None for no limit. The next call returns later arrivals.
 
         Raises:
@@ -116,7 +120,10 @@ class UpdateFetcher:
         return replace(inputs, updates=kept), result
 
     def _forget_failed(self) -> None:
-        """Drop failed fetches: the update may be in a local directory by now, where the aggregation can read it."""
+        """Forget the finished downloads that found no update, so that `gather` looks for those updates again.
+
+        An update may by now be in a local directory, where the aggregation can read it.
+        """
         ended = {key: fetch for key, fetch in self._coming.items() if fetch.done() and fetch.exception() is None}
         for key in [key for key, fetch in ended.items() if fetch.result() is None]:
             del self._coming[key]

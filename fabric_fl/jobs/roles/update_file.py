@@ -13,7 +13,11 @@ logger = logging.getLogger(__name__)
 
 
 def hand_over(context: JobContext, number: int, digest: str) -> bool:
-    """Move a round's update from the journal to the store, if the ledger names it; return whether it was moved."""
+    """Publish this organisation's update of a round by moving its file from the private journal to the blob store.
+
+    The file is moved only if it has `digest`, the digest recorded on the ledger, and is deleted otherwise. Return
+    whether it was moved.
+    """
     path = context.journal.update_path(number)
     if not path.exists():
         return False
@@ -32,7 +36,9 @@ def hand_over(context: JobContext, number: int, digest: str) -> bool:
 
 
 def own_update(context: JobContext, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
-    """Return the path of this organisation's update of a round; None if no store has it, so it was never summed.
+    """Return the path of this organisation's update for a round, from its private journal or from a blob store.
+
+    Return None if every store reports the file as missing. In that case, no validator can have aggregated the update.
 
     Args:
         context: The job's context.

@@ -70,12 +70,12 @@ class Computation:
 
     @property
     def read(self) -> tuple[str, ...]:
-        """Digests of the aggregation's inputs in the own store: base model, server state and updates."""
+        """The digests of the files that the aggregation read: base model, server optimiser state and updates."""
         base = [file.digest for file in (self.inputs.model, self.inputs.state) if file is not None]
         return (*base, *self.fetched)
 
     def is_of(self, participants: Iterable[str]) -> bool:
-        """Return whether the result is of exactly these participants' updates, and its model file still exists."""
+        """Return whether this aggregation used exactly these participants' updates, and its model file exists."""
         made_from = {update.participant for update in self.inputs.updates}
         return made_from == set(participants) and self.result.model.path.exists()
 
@@ -148,9 +148,10 @@ class ValidatorRole:
         return self._act_on_sealed_round(status)
 
     def attest_late(self, round_: Round, status: TaskStatus) -> bool:
-        """Attest a round that the others committed already: as evidence of agreement, or of dissent.
+        """Recompute a round that the other validators have already committed, and attest the result on the ledger.
 
-        Returns False when an update can no longer be read.
+        The attestation is evidence that this validator agrees or disagrees with the committed model. Return False,
+        without attesting, if an update can no longer be read.
         """
         self._publisher.publish(round_.j - 1)  # what this round started from, perhaps in no other store any more
         self._context.models.layout(status.head.j)  # past the horizon there are no models to learn it from
@@ -191,7 +192,10 @@ class ValidatorRole:
         return self._abort(status)
 
     def _has_waited_enough(self, missing: frozenset[str], *phase: object) -> bool:
-        """Return whether a phase has timed out, or all missing organisations are suspended or have withdrawn."""
+        """Return whether this validator should stop waiting for the organisations in `missing`.
+
+        It should if the round's `phase` has timed out, or if none of them is an active participant any more.
+        """
         if self._patience.has_timed_out(*phase):
             return True
         if not missing or time.monotonic() - self._looked < _SUSPENDED_S:
@@ -312,7 +316,10 @@ class ValidatorRole:
         return (*refused, *self._fetcher.gather(wanted, sources, directory, wait_s))
 
     def _awaits_stores(self, round_: Round) -> bool:
-        """Return whether downloads are still in progress and the task's `patience_s` has not elapsed."""
+        """Return whether to keep waiting for updates that are still being downloaded from other blob stores.
+
+        The wait ends when the task's timeout, `patience_s`, has elapsed.
+        """
         return self._fetcher.fetching and not self._patience.has_timed_out(round_.number, round_.attempt, "fetching")
 
     def _aggregate_updates(self, round_: Round, updates: tuple[UpdateInput, ...]) -> Computation:
@@ -380,7 +387,10 @@ class ValidatorRole:
     # ---------------------------------------------------------------- decisions
 
     def _commit_or_vote(self, status: TaskStatus, computation: Computation) -> bool:
-        """Commit the round in turn if a quorum has attested this validator's result; otherwise vote after a timeout.
+        """Commit the round if a quorum has attested the same result as this validator, and it is this validator's turn.
+
+        If no result can reach a quorum, call the contract's commit anyway, so that it fixes which updates are included
+        or records a dispute. Otherwise, after a timeout, vote to close the round, or to abort it if it is disputed.
 
         Return whether a transaction was sent.
         """
@@ -407,10 +417,10 @@ class ValidatorRole:
         return self._abort(status) if round_.status == DISPUTED else self._vote(status, CLOSE)
 
     def _turn_in_s(self, status: TaskStatus, proven: list[str]) -> float:
-        """Return the seconds until this validator should commit.
+        """Return the seconds until it is this validator's turn to commit the round; zero or less if it is now.
 
-        Any validator may commit at any time, but simultaneous commits would conflict. So validators take turns, and a
-        silent validator delays the commit by only one turn.
+        Any validator may commit at any time, but simultaneous commits would conflict. So validators take turns, and an
+        unresponsive validator delays the commit by only one turn.
         """
         round_ = status.round
         rank = self._rank(proven, round_.number)
@@ -422,7 +432,10 @@ class ValidatorRole:
         return since + grace + rank * _TURN_S - time.monotonic()
 
     def _rank(self, organisations: list[str], number: int) -> int:
-        """Return this organisation's position in the commit rotation of round `number`, starting at 0."""
+        """Return this organisation's position, from 0, in the order in which validators try to commit round `number`.
+
+        The order rotates through `organisations` from round to round. An organisation that is not listed comes last.
+        """
         me, count = self._context.msp_id, len(organisations)
         return (organisations.index(me) - number) % count if me in organisations else count
 

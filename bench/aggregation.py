@@ -146,7 +146,7 @@ def inputs(folder: Path, size: int, count: int) -> RoundInputs:
 
 
 def verify_and_sum(round_: RoundInputs) -> None:
-    """Hash every update, check its header and bounds, and add it up; nothing else of an aggregation."""
+    """Verify each update's hash, header and value bounds, and sum the updates, skipping the rest of aggregation."""
     rule = robust_rule({"rule": "none"})
     with UpdatePass(round_, round_.updates) as reading:
         if reading.run(Step(lambda number: reading.sum_block(rule, number), ordered=False)):

@@ -88,7 +88,10 @@ class Trials:
         ]
 
     def trained(self, networks: list[Weights], images: Sequence[Array], number: int) -> list[Weights]:
-        """Train each network for one epoch on its own images, in full batches only."""
+        """Train each network for one epoch on its own images, and return the new weights.
+
+        An incomplete last batch is dropped. `number` seeds the order of the images.
+        """
         batches = [
             np.random.default_rng((number, place)).permutation(own)[: len(own) // BATCH * BATCH].reshape(-1, BATCH)
             for place, own in enumerate(images)

@@ -217,7 +217,11 @@ def side_by_side(ours: dict[str, Any], r: dict[str, Any]) -> Iterator[tuple[str,
 
 
 def _comparable(ours: Any, theirs: float) -> tuple[float, float]:
-    """Make fabric-fl's value and R's comparable: round R's like a printed number, or take a range's nearest point."""
+    """Return fabric-fl's value and R's as two floats that can be compared fairly.
+
+    If fabric-fl's value is printed text, R's is rounded to the same decimals. If it is a range (a slice), it is
+    replaced by the point of the range that is nearest to R's value.
+    """
     if isinstance(ours, slice):
         return min(max(theirs, ours.start), ours.stop), theirs
     return float(ours), round(theirs, len(ours.partition(".")[2])) if isinstance(ours, str) else theirs
@@ -228,7 +232,10 @@ def _z_score_of_p_value(p: float) -> float:
 
 
 def cell(column: str, differences: Sequence[float]) -> str:
-    """Format a cell of the comparison with R: the fewest agreeing digits, or else the largest difference."""
+    """Format a table cell that shows how closely fabric-fl's numbers agree with R's, in the worst of `differences`.
+
+    Columns in `EXACT` show the number of digits that agree, and the other columns show the difference itself.
+    """
     if not differences:
         return ""
     if column in EXACT:

@@ -194,7 +194,7 @@ def coverage(question: QuestionKind, runs: int) -> tuple[int, int]:
 
 
 def headline(question: QuestionKind, effect: float, seed: int) -> Headline:
-    """Return the result of one simulated analysis in words."""
+    """Simulate one analysis with the true effect `effect`, and return the headline that users would read about it."""
     study, report = simulate_analysis(question.model, effect, seed)
     terms = replace(study.terms, plan=Plan("?", about=question.model.about, predicts=question.predicts))
     analysis = analysis_of(study.kind, study.architecture, terms)

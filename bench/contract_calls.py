@@ -113,7 +113,10 @@ class Round:
 
 
 def call_each_function(call: Call, number: int, people: Sequence[str]) -> None:
-    """Call every writing function that can be repeated; `number` makes this call's IDs unique."""
+    """Call, with made-up arguments, each contract function that writes to the ledger and can be called repeatedly.
+
+    The benchmark repeats this with a different `number`, which makes the IDs of tasks and requests unique.
+    """
     one, two, three = people
     task, base = f"t{number}", H("initial")
     call(one, "participants:Register", {"name": f"name {number}"})

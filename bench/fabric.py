@@ -45,7 +45,11 @@ def measure() -> list[Result]:
 
 
 def _round_latency_results(where: str, size: str, timings: dict[str, Timing], one: float) -> list[Result]:
-    """Return each kind of round's duration relative to its sequential transactions, and the times of its phases."""
+    """Return benchmark results that compare a round's duration with the time that its transactions alone need.
+
+    That time is `IN_A_ROW` successive transactions of `one` seconds each. The results also include this latency, and
+    the duration of each phase for each kind of round in `timings`.
+    """
     results = [Result(f"{where}: submit to commit", 1000 * one, unit="ms", note=f"median of {2 * TRANSACTIONS}")]
     for kind, timing in timings.items():
         whole, count = median(timing.seconds), IN_A_ROW

@@ -88,7 +88,7 @@ class _Cost(NamedTuple):
 
     @property
     def processor(self) -> float:
-        """The total CPU seconds of a round for one organisation: its share of the network plus its participant."""
+        """The CPU seconds of a round per organisation: its share of the network's, plus its participant process's."""
         return self.network + self.own
 
 

@@ -47,7 +47,10 @@ class CountingStore(BlobStore):
         self.fetched += size
 
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
-        """Add a file to the store, and count its size as fetched unless it is stored durably."""
+        """Add a file to the blob store, and count its bytes as fetched if it came from another organisation.
+
+        Such files are recognised by `durable` being False.
+        """
         self.fetched += 0 if durable else path.stat().st_size  # Only its own blobs are made durable.
         super().adopt(path, digest, durable=durable)
 

@@ -52,7 +52,10 @@ class Client:
 
 
 def client() -> list[Result]:
-    """Compare the best times of masking and quantising, because other load can only make a run slower."""
+    """Benchmark the time that a trainer needs to mask a 10 MB update, relative to the time to quantise it.
+
+    The shortest of several times are compared, because other load can only make a run slower.
+    """
     party = Client(10 * MB)
     masking, quantising = _best_times_in_turn([party.mask, lambda: quantise(party.delta, F, BOUND)], REPEATS)
     note = f"{1000 * masking:.1f} ms / {1000 * quantising:.1f} ms, {pipeline.cores()} threads, best of {REPEATS}"

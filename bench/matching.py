@@ -99,7 +99,10 @@ _RECORDS = 200
 
 
 def fields() -> Iterator[list[tuple[pd.DataFrame, dict[str, str]]]]:
-    """Yield the public test tables of each subject area, each with the hand-assigned meaning of its headers."""
+    """Yield groups of public tables on the same subject, with which automatic matching of columns is tested.
+
+    Each table comes with a dict from its headers to hand-assigned meanings, which say what the correct matches are.
+    """
     for part in TABLES.strip().removeprefix("# ").split("\n# "):
         tables = []
         for line in part.partition("\n")[2].replace("\n  ", " ").splitlines():

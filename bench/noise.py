@@ -55,7 +55,10 @@ def patients() -> tuple[Array, Array]:
 
 
 def by_default(x: Array, y: Array, epsilon: str | None, draw: int) -> BaselineComparison:
-    """Train with DP-SGD at `epsilon` and default settings, and compare the held-out loss with the simplest guess."""
+    """Train with DP-SGD at `epsilon` and fabric-fl's default settings, and compare the model with a constant guess.
+
+    Three simulated organisations train. The result has the held-out losses of the model and of the guess.
+    """
     order = np.random.default_rng(draw).permutation(len(x))
     kept, order = order[2100:2900], order[:2100]
     trainers = [NumpyTrainer((x[part], y[part]), holdout=(x[kept], y[kept])) for part in np.split(order, 3)]

@@ -30,7 +30,7 @@ class Program:
         self.digest = hashlib.sha256()
 
     def take(self, identifier: bytes) -> None:
-        """Count an event that was received, and add its ID to the running digest."""
+        """Count one event of the web interface's event stream, and add its ID to the hash of all IDs so far."""
         self.count += 1
         self.digest.update(identifier)
 
@@ -86,7 +86,7 @@ async def main() -> None:
 
 
 def all_events(url: str) -> Program:
-    """Read all past events as a new reader, up to the comment line that marks their end."""
+    """Read all past events from the web interface's event stream, and return their count and a hash of their IDs."""
     whole = Program()
     with urllib.request.urlopen(f"{url}/api/v1/events?after=0-0") as answer:
         for line in answer:

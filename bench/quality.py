@@ -44,9 +44,10 @@ def _load_example_tables(trade: str) -> list[Table]:
 
 
 def _held_out_aucs(trade: str, tables: list[Table], split: int) -> tuple[float, float, float, float]:
-    """Return four held-out AUCs of boosted trees on one random split.
+    """Return four held-out AUCs of boosted trees on one random split, to show what protecting small groups costs.
 
-    They are for a minimum group size of ten, for the same groups in all trees, for no minimum, and for XGBoost.
+    They are for fabric-fl's default, which reveals totals only of groups of at least ten records; for its option
+    `strict`, with the same groups in all trees; for no minimum group size; and for XGBoost on the pooled records.
     """
     generator = np.random.default_rng(split)
     kept = [generator.random(len(table)) < 0.25 for table in tables]

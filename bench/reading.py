@@ -43,7 +43,10 @@ def rows(count: int) -> Iterator[list[object]]:
 
 
 def write(path: Path, count: int) -> None:
-    """Write a table as CSV, or as a workbook in which one column is formatted as per cent."""
+    """Write `count` rows of random patient data to a CSV or .xlsx file, as input for the benchmark of reading tables.
+
+    The format follows the suffix of `path`. In a workbook, the column `adherence` is formatted as a percentage.
+    """
     import xlsxwriter
 
     if path.suffix == ".csv":
@@ -58,7 +61,7 @@ def write(path: Path, count: int) -> None:
 
 
 def measure(reader: str, path: Path) -> tuple[float, float]:
-    """Return the seconds that reading takes, and the megabytes by which it raises the process's peak memory."""
+    """Return the CPU seconds and the extra peak memory in MB that pandas or fabric-fl needs to read a table file."""
     import pandas as pd
 
     from fabric_fl.data import read_schema, read_table

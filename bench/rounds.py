@@ -172,7 +172,7 @@ def timing(organisations: Sequence[Steps], rounds: int) -> Timing:
 
 
 def _time_step_reached(organisations: Sequence[Steps], step: str, count: int, number: int) -> float | None:
-    """Return when `count` organisations had taken a step of a round, or None if they never did."""
+    """Return the time by which `count` organisations had reached `step` of round `number`; None if too few did."""
     moments = []
     for steps in organisations:
         own = [moment for name, of, moment in steps if name == step and of == number]

@@ -193,7 +193,11 @@ def is_right(records: list[dict[str, Any]], frame: pd.DataFrame, schema: Schema)
 
 
 def outcome(path: Path, frame: pd.DataFrame, schema: Schema, way: Way, usual: set[str]) -> str:
-    """Read a saved table and classify the result: same records, correct after a question, rejected, or wrong."""
+    """Read a table that was saved from `frame`, and return whether fabric-fl recovers the original records.
+
+    The result is `SAME` if it does, `ASKS` if it does but asks the user about the file's format, `REJECTED` if it
+    reports a problem, and `WRONG` if it reads other values.
+    """
     for answers in ({}, way.answers):
         try:
             examined = examine(path, schema, ReadingOptions(**answers))

@@ -109,7 +109,10 @@ class Patients:
         return frame.assign(ill=np.where(self._random.random(count) < risk, "yes", "no")), risk
 
     def gain(self, task: TrainingTask, common: ModelBlob, local_models: Sequence[ModelBlob | Ridge]) -> float:
-        """Return how much lower the common model's squared error against the true risk is than the own models'."""
+        """Return how much better the common model predicts than the locally trained ones, averaged over organisations.
+
+        The gain is the decrease in mean squared error, measured against the true risks of newly simulated patients.
+        """
         gains = []
         for site, own in enumerate(local_models):
             new, risk = self.drawn(site, NEW)
@@ -156,7 +159,11 @@ def train_federated(
 
 
 def simulated(case: Case, seed: int) -> tuple[Differences, float, list[str]]:
-    """Simulate one task; return the totals of its benefit estimate, the true gain, and each site's own verdict."""
+    """Simulate one task, and estimate how much better its common model predicts than the locally trained models.
+
+    Return the summed differences of their held-out errors, the true gain, and the verdict that each organisation would
+    reach from its own held-out records.
+    """
     patients, task = Patients(case, seed), training_task(case, f"simulated-{seed}")
     trainers = [NumpyTrainer(table, 0.2) for table in patients.tables]
     initial = describe_mlp([case.columns, 1]).initial
@@ -181,7 +188,11 @@ def covers(sums: Differences, gain: float) -> bool:
 
 
 def in_process(tasks: int = 100) -> None:
-    """Simulate tasks in this process; print how often the benefit estimate favours each model or covers the truth."""
+    """Print how reliably simulated tasks estimate whether the common model beats the organisations' own models.
+
+    For each scenario, the table counts the verdicts for either model, the confidence intervals that cover the true
+    gain, and the organisations that see a difference in their own data. No network is started.
+    """
     print(f"| of {tasks} simulated tasks | the sums say common; own | the interval holds the truth | single sites |")
     print("|---|--:|--:|--:|")
     for case in CASES:
@@ -201,7 +212,7 @@ def in_process(tasks: int = 100) -> None:
 
 
 def on_a_network(seeds: int = 1) -> None:
-    """Run simulated tasks on devnet, and print the benefit that the organisations are shown beside the true one."""
+    """Run simulated tasks on devnet, and print the estimated and true gain of the common model over local models."""
     print("| on a network | what everybody reads | the truth |\n|---|---|---|")
     for sites in dict.fromkeys(case.sites for case in CASES):
         with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
@@ -220,7 +231,10 @@ def on_a_network(seeds: int = 1) -> None:
 
 
 def run(case: Case, seed: int, name: str, profiles: list[Path], folder: Path) -> tuple[str, Differences, float]:
-    """Run one task; return the benefit sentence that all members get, its totals and the true gain."""
+    """Run one task on the network, and estimate how much better its common model is than the locally trained ones.
+
+    Return the sentence that all members are shown, the summed differences of held-out errors, and the true gain.
+    """
     patients = Patients(case, seed)
     (folder / "schema.yaml").write_text(case.schema)
     learning = f"{{optimizer: sgd, learning_rate: {RATE}, epochs: {EPOCHS}, batch_size: {BATCH}}}"

@@ -31,7 +31,10 @@ class Answer:
 
 
 def answer(me: Participant, model: CommittedModel, sites: Sequence[Site]) -> Answer:
-    """Predict the birth weight for each week of pregnancy with a committed model."""
+    """Return a committed model's predicted birth weight in kg for each week of pregnancy, for the demo's plot.
+
+    The predictions are for a healthy non-smoking mother of median age and BMI.
+    """
     records = [record for site in sites for record in site.records]
     usual = {
         name: median(value for record in records if not isnan(value := float(record[name]))) for name in ("age", "bmi")

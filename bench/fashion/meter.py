@@ -75,7 +75,10 @@ def measure(run: Run, flower_python: str | None, checkout: Path | None) -> dict[
 
 
 def _follow(answers: IO[str]) -> dict[str, Any]:
-    """Measure time and peak memory until the child process first reports; return them with its two JSON reports."""
+    """Measure the time and peak memory of a benchmark's child process until it writes its first line to `answers`.
+
+    Return a dict of the measurements, merged with the two lines of JSON results that the process writes.
+    """
     began, own, busy, memory = time.monotonic(), _processor_seconds(), _busy_seconds(), 0
     while not select.select([answers], [], [], _SAMPLE_S)[0]:
         memory = max(memory, usage.current_memory(*_descendants()))

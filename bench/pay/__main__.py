@@ -49,7 +49,10 @@ def write(part: str, lines: Iterable[str]) -> str:
 
 
 def fairness(processes: Executor, seed: int) -> Iterator[str]:
-    """Yield a Markdown table of the fairness goals for payments, with each scoring rule's worst result per cell."""
+    """Yield a Markdown table of how well the scoring rules meet each fairness goal for payments.
+
+    Each cell has every rule's worst value over the column's simulation settings, marked if it misses the goal.
+    """
     jobs = {
         column: [processes.submit(goals.measure, setting, seed) for setting in settings]
         for column, settings in goals.COLUMNS.items()

@@ -113,7 +113,7 @@ class Outcome(NamedTuple):
 
 
 def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
-    """Simulate training for several runs, and return every organisation's scores of each round under both rules.
+    """Simulate a scenario `runs` times, and return each round's scores under the rules `standing` and `merit`.
 
     Payments do not affect training, so both scoring rules see the same updates.
     """
@@ -155,7 +155,10 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
 
 
 def settle(rule: str, case: Case, scored: Scored) -> Outcome:
-    """Settle every round as the contract does, with all tokens for training."""
+    """Return the payments and contributions in a scenario's simulated runs, computed with the contract's code.
+
+    Any dishonest scoring in the scenario is applied first. All tokens pay for training, and 1 is an equal share.
+    """
     scores = scored.scores[rule].copy()
     if case.lie:
         case.lie(scores)
@@ -185,7 +188,10 @@ def task_of(rule: str, members: int, rounds: int) -> Task:
 def settlements(
     task: Task, units: np.ndarray, scores: np.ndarray, records: np.ndarray, group_size: int = 1
 ) -> Iterator[tuple[Settlement, list[Opening]]]:
-    """Settle one simulated run with the contract's code; yield each round's settlement and its revealed scores."""
+    """Compute the payments of one simulated task with the contract's code, and yield them round by round.
+
+    Each item is the round's `Settlement` (its record of payments) and the validators' revealed scores.
+    """
     cumulative, first = CumulativeScores(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
     for number, (scored, (helped, new)) in enumerate(zip(units.tolist(), scores.tolist(), strict=True), start=1):
         groups = tuple(task.trainers[unit : unit + group_size] for unit in scored)
@@ -205,9 +211,11 @@ def settlements(
 def score_round(
     network: Network, weights: np.ndarray, rows: np.ndarray, known: np.ndarray, holdouts: Sequence[Examples]
 ) -> list[list[Measured | None]]:
-    """Score one simulated round's updates on each scorer's held-out data, under the rules standing and merit.
+    """Score one simulated round's updates on each validator's held-out data, under both scoring rules.
 
-    The result's axes are `[standing or merit, scorer, helped or new, update]`.
+    The rules are `standing` and `merit`. Each update gets two scores: how much it lowers the loss, and how much its new
+    part does, which the previous round's updates (`known`) do not explain. The axes are `[rule, validator, score,
+    update]`.
     """
     updates = Updates([(0, np.rint(np.concatenate([rows, known]) * -(2.0**F)))])
     base = ModelBlob(Tensors.in_order([("weights", weights)]))

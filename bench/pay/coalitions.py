@@ -92,7 +92,10 @@ class Federation:
         return Trained(np.array(history), np.array(sent), shares[-1], np.r_[first[None], models])
 
     def _local_sgd_updates(self, models: np.ndarray, data: Stack, random: np.random.Generator) -> np.ndarray:
-        """Return how SGD changes each model, `[member, its coalitions, weight]`."""
+        """Run each member's local SGD on the model of each coalition that includes it, and return the weights' changes.
+
+        The result's axes are `[member, coalition, weight]`.
+        """
         local, member = models.copy(), np.arange(len(models))[:, None]
         is_real = np.arange(data.x.shape[2]) < data.sizes[0, :, None]
         for _ in range(self.epochs):

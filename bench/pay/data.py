@@ -85,7 +85,7 @@ class Problem(NamedTuple):
 
 
 def digits() -> Problem:
-    """Return handwritten digits and a model for the product's own trainer."""
+    """Return scikit-learn's handwritten digits, and a small neural network that fabric-fl can train on them."""
     data = dataset("digits")
     return Problem(Examples(data.x, data.classes), describe_mlp([64, 32, 10], "sparse_categorical_crossentropy"))
 

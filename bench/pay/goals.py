@@ -76,23 +76,36 @@ def measure(setting: Setting, seed: int, runs: int = RUNS) -> dict[tuple[str, st
 
 
 def _lowest_payment_metric(*cases: Case, spared: int = 0) -> Measure:
-    """Return a metric: the lowest payment of any organisation in any run, ignoring the `spared` worst runs."""
+    """Return a function that simulates these scenarios, and gives the lowest payment of any organisation in any run.
+
+    The `spared` worst runs of each scenario are ignored.
+    """
     return lambda play: min(float(np.sort(play(case).pay.min(1))[spared]) for case in cases)
 
 
 def _mean_payment_metric(*cases: Case, members: int = 1) -> Measure:
-    """Return a metric: the mean payment of the first `members` organisations, in the case in which it is highest."""
+    """Return a function that simulates these scenarios, and gives the mean payment of the first `members` members.
+
+    Of the scenarios' means, the function gives the highest.
+    """
     return lambda play: max(float(play(case).pay[:, :members].mean()) for case in cases)
 
 
 def _payment_order_metric(case: Case) -> Measure:
-    """Return a metric: the mean Kendall's tau between the payments and the organisations' order, best first."""
+    """Return a function that simulates a scenario, and measures whether better organisations are paid more.
+
+    The scenario lists its organisations from best to worst. The measure is Kendall's tau between that order and the
+    payments, averaged over the simulated runs.
+    """
     best_first = range(len(case.sizes), 0, -1)
     return lambda play: float(np.mean([np.nan_to_num(kendalltau(pay, best_first)[0]) for pay in play(case).pay]))
 
 
 def _share_of_falling_runs(play: Play) -> float:
-    """Return the share of runs in which a member that turns harmful ends with a lower contribution than in round 3."""
+    """Return the share of simulated runs in which a member's contribution falls once it sends harmful updates.
+
+    The member negates its updates from round 4 on. Its last contribution is compared with that of round 3.
+    """
     grades = play(_TURNS_HARMFUL).grades[..., 0]
     return float((grades[:, -1] < grades[:, 2]).mean())
 

@@ -31,7 +31,7 @@ class Stack(NamedTuple):
 
     @classmethod
     def of(cls, runs: Sequence[Sequence[Examples]]) -> Stack:
-        """Stack the examples of every run and organisation into arrays that are padded with zeros."""
+        """Combine all organisations' examples of several simulations into zero-padded arrays, to train at once."""
         sizes = np.array([[len(part.y) for part in run] for run in runs])
         x, y = (np.zeros((*sizes.shape, sizes.max(), array.shape[1]), np.float32) for array in runs[0][0])
         for run, member in np.ndindex(sizes.shape):
@@ -61,7 +61,7 @@ class Network:
         return losses.mean(-1, dtype=np.float64)
 
     def gradient(self, weights: np.ndarray, x: np.ndarray, y: np.ndarray, counts: np.ndarray) -> np.ndarray:
-        """Return the gradient of the sum of the examples' losses, each multiplied by its count."""
+        """Return the gradient of the weighted sum of the examples' losses; `counts` has each example's weight."""
         outputs, kernels, inputs = self._forward(weights, x)
         error = self._error(outputs, y) * counts[..., None]
         parts: list[np.ndarray] = []
@@ -75,7 +75,10 @@ class Network:
     def train(
         self, weights: np.ndarray, data: Stack, rate: float, epochs: int, random: np.random.Generator
     ) -> np.ndarray:
-        """Return how SGD changes each run's weights at each organisation, `[run, organisation, weight]`."""
+        """Run local SGD at each organisation of several simulations at once, and return the changes of the weights.
+
+        The result's axes are `[run, organisation, weight]`, where a run is one simulation.
+        """
         runs, members, most, _ = data.x.shape
         local = np.repeat(weights[:, None], members, 1)
         is_real = np.arange(most) < data.sizes[..., None]

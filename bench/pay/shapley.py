@@ -95,9 +95,10 @@ def simulate(table: Table, case: Case, index: int, rounds: int = ROUNDS) -> Simu
 
 
 def scores_of(simulated: Simulated) -> np.ndarray:
-    """Score every round of a simulated task with fabric-fl's scorer, in millionths.
+    """Score every round's updates in a simulated task as fabric-fl's validators do, in millionths of the loss.
 
-    The result's axes are `[standing or merit, round, helped or new, scorer, update]`.
+    The axes are `[rule, round, score, validator, update]`. The rules are `standing` and `merit`. The two scores are how
+    much an update lowers the loss, and how much its new part does, which the previous round's updates do not explain.
     """
     models, updates = simulated.trained.models, simulated.trained.updates
     known = [updates[0, :0], *updates[:-1]]
@@ -107,7 +108,10 @@ def scores_of(simulated: Simulated) -> np.ndarray:
 
 
 def settle(rule: str, scores: np.ndarray, holdouts: Sequence[Examples]) -> tuple[np.ndarray, ScoreFindings]:
-    """Return the members' shares of the payments that the contract makes for these scores, and the findings on them."""
+    """Return each member's share of the payments that the contract makes for a simulated task's scores.
+
+    The second result says whose updates the scores show to be zero, copied or harmful.
+    """
     rounds, count = len(scores), len(holdouts)
     task, records = task_of(rule, count, rounds), np.array([len(part.y) for part in holdouts])
     settled, opened = zip(*settlements(task, np.tile(np.arange(count), (rounds, 1)), scores, records), strict=True)
@@ -205,7 +209,7 @@ def _shapley_distance_row(rule: str, by_case: Mapping[str, Sequence[Paid]]) -> t
 
 
 def _rank_correlation(first: np.ndarray, second: np.ndarray) -> float:
-    """Return Spearman's correlation; 0 if one side has no order."""
+    """Return Spearman's rank correlation of two arrays; 0 if all values in either array are equal."""
     ranks = [rankdata(shares.round(9)) for shares in (first, second)]
     return float(np.corrcoef(ranks)[0, 1]) if all(np.ptp(each) for each in ranks) else 0.0
 
@@ -228,9 +232,10 @@ def _tenth_percentile(values: list[float]) -> float:
 
 
 def _finding_rate_cells(tasks: Sequence[Paid], members: int | None) -> Iterator[str]:
-    """Yield the percentage of tasks in which scoring reports zero, copied, harmful or indistinct updates.
+    """Yield four table cells: the percentages of simulated tasks in which the scores lead to each kind of warning.
 
-    For the first three findings, only the first `members` members count, or all if that is None.
+    The warnings are of zero, copied and harmful updates, and of scores too uncertain to tell members apart. For the
+    first three, only the first `members` members count, or all if that is None.
     """
     names = task_of("merit", 6, 1).trainers[:members]
     idle = [[rounds for name, rounds in paid.findings.idle.items() if name in names] for paid in tasks]

@@ -255,7 +255,10 @@ class _Consortium:
     def _score_updates(
         self, name: str, inputs: RoundInputs, result: AggregationResult, earlier: Sequence[tuple[UpdateInput]]
     ) -> Scores:
-        """Score a round's updates by the merit rule, on the held-out data of the organisation `name`."""
+        """Score a round's updates on the held-out data of the organisation `name`, under the scoring rule `merit`.
+
+        That rule measures how much each update lowers the loss, and how much of that effect is new.
+        """
         trainer, training = self._trainers[name], self._training
         return score_gains(
             inputs,

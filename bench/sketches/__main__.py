@@ -51,7 +51,11 @@ def cosine_figures(run: Run, partner: Partner, examples: np.ndarray) -> Figures:
 
 
 def honest_figures(scenario: Scenario, seed: int, only_cosines: bool = False) -> Figures:
-    """Simulate a task without cheating; return how much a curious member learns, and the smallest payments."""
+    """Simulate a task without cheating, and return table cells on what sketches (random projections) of updates leak.
+
+    The cells say how well a curious member reconstructs the others' updates and, unless `only_cosines`, how often it
+    identifies a record's owner, and what the lowest payment is with plain, masked and sketched updates.
+    """
     network = Network(scenario.network, seed)
     run = train(scenario, network, seed)
     rounds = sketch(run, seed)
@@ -84,7 +88,10 @@ def honest_figures(scenario: Scenario, seed: int, only_cosines: bool = False) ->
 
 
 def cheating_figures(scenario: Scenario, seed: int) -> Figures:
-    """Simulate a task in which four members cheat; return their payments and the lowest honest one, by method."""
+    """Simulate a task in which four members cheat, and return their payments and the lowest honest one as table cells.
+
+    Each is given for plain updates, masked updates, and sketches (random projections) with and without gradients.
+    """
     network = Network(scenario.network, seed)
     run = train(scenario._replace(cheats=len(CHEATS)), network, seed)
     rounds = sketch(run, seed)

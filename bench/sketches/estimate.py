@@ -67,7 +67,7 @@ class SketchedMovements:
         self._step = _STEP * float(np.median(np.sqrt(products.diagonal()[:count])))
 
     def halfway(self) -> ModelBlob:
-        """Return the model halfway along the round's mean update, at which scorers measure the gradient."""
+        """Return the model with half of the round's mean update applied; validators measure the gradient there."""
         return self._model(self._middle)
 
     def scores_by_slope(self, gradient: Array) -> Measured | None:
@@ -76,15 +76,23 @@ class SketchedMovements:
         return self._scores(np.append(Updates.of(self._rows).along(gradient), along_rests))
 
     def scores_by_losses(self, loss: Loss) -> Measured | None:
-        """Return each update's estimated scores from finite differences of the loss, without a gradient."""
+        """Estimate each update's scores (how much it lowers the loss) from finite differences, without a gradient."""
         return self._scores(np.array([self._difference(loss, direction) for direction in self._directions()]))
 
     def _scores(self, slopes: Float64) -> Measured | None:
-        """Return how much each update and its new part lower the loss, given the slopes along `_directions`."""
+        """Return each update's two scores: how much it lowers the loss, and how much its new part does.
+
+        The new part is what neither the previous mean update nor the model explains. `slopes` has the loss's
+        directional derivatives along the vectors of `_directions`.
+        """
         return finite_scores(-(self._whole @ slopes), -(self._new @ slopes))
 
     def _directions(self) -> Iterator[Float32]:
-        """Return the vectors in which updates are expressed: mean updates, model, and each member's residual."""
+        """Return the vectors of model weights of which each estimated update is a linear combination.
+
+        They are this and the previous round's mean update, the model, and for each member the part of its sketch that
+        these do not explain, projected back to the model's size.
+        """
         return chain(self._rows, (self._matrix.T @ rest.astype(np.float32) for rest in self._rests))
 
     def _difference(self, loss: Loss, direction: Float32) -> float:
@@ -105,7 +113,10 @@ class SketchedMovements:
 
 
 def _fit(sketches: Float64, basis: Float64) -> tuple[Float64, Float64, int]:
-    """Return the coefficients of each sketch in the basis by least squares, the residuals, and the basis's rank."""
+    """Fit each sketch (a random projection of an update) as a combination of the rows of `basis`, by least squares.
+
+    Return the coefficients, the residuals and the rank of `basis`.
+    """
     lengths = np.linalg.norm(basis, axis=1)
     scale = np.divide(1.0, lengths, out=np.zeros(len(lengths)), where=lengths > 0)
     solution, _, rank, _ = np.linalg.lstsq(basis.T * scale, sketches.T, rcond=_RANK_TOLERANCE)

@@ -50,10 +50,11 @@ class Partner:
         self._sums = np.array([each.sketches[self.others] - each.matrix @ mean for each, mean in seen])
 
     def guess_from_sizes(self) -> np.ndarray:
-        """Guess each other member's update minus the mean, summed over rounds, from what a masked task reveals.
+        """Guess how each other member's updates differ from the mean update, summed over rounds, without sketches.
 
-        The curious member knows the others' mean update, and supposes that each update is in proportion to its member's
-        number of images. The result is `[others, weights]`.
+        This baseline uses only what secure aggregation reveals anyway. The curious member knows the others' mean
+        update, and supposes that each update is in proportion to its member's number of images. The result is
+        `[others, weights]`.
         """
         sizes = np.array(self._sizes)[self.others]
         mean = self._means.sum(axis=0)
@@ -61,13 +62,17 @@ class Partner:
         return np.asarray(np.outer(sizes / np.average(sizes, weights=sizes), of_others) - mean)
 
     def examples_at_hand(self) -> np.ndarray:
-        """Return example vectors for `rebuild` that need no training: own updates minus the mean, and the means."""
+        """Return vectors that resemble other members' deviations from the mean update, as a prior for `rebuild`.
+
+        They are those that the curious member has without extra training: its own deviations, and the mean updates.
+        """
         return np.vstack([self.own, self._means])
 
     def trial_examples(self, network: Network, random: np.random.Generator) -> np.ndarray:
-        """Train imagined members, and return their updates minus the mean as example vectors for `rebuild`.
+        """Return vectors that resemble other members' deviations from the mean update, as a prior for `rebuild`.
 
-        Their images are drawn from this member's own, with random class shares.
+        The curious member imitates the others: it trains on samples of its own images with random class proportions,
+        and subtracts the round's mean update from each result.
         """
         x, y = self._images
         counts, size = np.bincount(y, minlength=CLASSES), int(np.mean(self._sizes))
@@ -97,7 +102,10 @@ class Partner:
         return unit(solved.T @ along @ directions + (matrix.T @ solved).T * variances)
 
     def differences(self, directions: np.ndarray, number: int) -> np.ndarray:
-        """Estimate each other member's update minus the mean in one round: `directions`, scaled to the sketches."""
+        """Estimate each other member's update minus the mean update in round `number`, `[others, weights]`.
+
+        The unit vectors `directions`, from `rebuild`, are scaled to the lengths that the round's sketches show.
+        """
         return np.asarray(directions * np.linalg.norm(self._sums[number], axis=1, keepdims=True), np.float32)
 
 
@@ -112,13 +120,18 @@ def unit(vectors: np.ndarray) -> np.ndarray:
 
 
 def known_records(parts: Sequence[Examples]) -> Examples:
-    """Return equally many of each member's examples, one member after another."""
+    """Return the records that the curious member is assumed to know, and whose owners it tries to identify.
+
+    They are the first records of each member in `parts`, equally many of each, concatenated in the members' order.
+    """
     count = min(RECORDS, *(len(part.y) for part in parts))
     return Examples(*(np.concatenate([array[:count] for array in arrays]) for arrays in zip(*parts, strict=True)))
 
 
 def owners_found(losses: np.ndarray) -> float:
-    """Return how often a record's loss is lower under its owner's models than another member's; a tie counts half.
+    """Return how often a membership inference attack prefers a record's true owner to another member; 0.5 is chance.
+
+    The attack prefers the member whose estimated local models have the lower loss on the record. A tie counts half.
 
     Args:
         losses: The total loss of `known_records` under each member's estimated local models, `[members, records]`.

@@ -25,12 +25,18 @@ if TYPE_CHECKING:
 
 
 def plain(run: Run, network: Network) -> np.ndarray:
-    """Return each member's payment in a simulated task whose scorers read every update; 1 is an equal share."""
+    """Return each member's payment in a simulated task without masking, in which validators score the full updates.
+
+    A payment of 1 is an equal share.
+    """
     return _settle(run, [_by_gradient(movements, run, network) for movements in _plain_movements(run)])
 
 
 def masked(run: Run) -> np.ndarray:
-    """Return each member's payment if all members mask their updates in one group, so that none is scored."""
+    """Return each member's payment in a simulated task with one secure aggregation group; 1 is an equal share.
+
+    No single update can be read in such a task, so none is scored.
+    """
     members = len(run.sizes)
     return _settle(run, [[([0.0], [0.0])] * members] * len(run.means), group_size=members)
 
@@ -41,7 +47,11 @@ def sketched(run: Run, network: Network, rounds: Sequence[Sketched]) -> np.ndarr
 
 
 def sketched_without_gradient(run: Run, network: Network, rounds: Sequence[Sketched]) -> np.ndarray:
-    """Return each member's payment if scorers see only sketches of updates, and use finite differences of the loss."""
+    """Return each member's payment in a simulated task that is scored from sketches, without computing gradients.
+
+    Validators see only sketches (random projections) of the updates, and use finite differences of their held-out loss.
+    A payment of 1 is an equal share.
+    """
 
     def scores(movements: SketchedMovements, held_out: Examples) -> Measured | None:
         """Return one scorer's scores of a round's updates, from finite differences of its held-out loss."""
@@ -51,14 +61,17 @@ def sketched_without_gradient(run: Run, network: Network, rounds: Sequence[Sketc
 
 
 def _plain_movements(run: Run) -> Iterator[Movements]:
-    """Yield, for each round, the `Movements` object that scores the unmasked updates."""
+    """Yield, for each round of a simulated task, an object that scores the members' updates from their full values.
+
+    This is the baseline for scoring from sketches (random projections) of the updates.
+    """
     for number, weights in enumerate(run.models):
         rows = np.rint(np.concatenate(_this_and_last(run.updates, number)) * 2.0**F)
         yield Movements(Updates.of(rows), len(run.sizes), F, _model(weights), model_is_known=True)
 
 
 def _sketched_movements(run: Run, rounds: Sequence[Sketched]) -> Iterator[SketchedMovements]:
-    """Yield, for each round, the object that estimates the updates' scores from their sketches."""
+    """Yield, for each round of a simulated task, an object that scores updates from sketches (random projections)."""
     for number, (weights, (matrix, sketches)) in enumerate(zip(run.models, rounds, strict=True)):
         yield SketchedMovements(matrix, sketches, _this_and_last(run.means, number), _model(weights))
 
@@ -80,10 +93,10 @@ def _by_gradient(movements: Movements | SketchedMovements, run: Run, network: Ne
 
 
 def _settle(run: Run, scores: Sequence[Sequence[Measured | None]], group_size: int = 1) -> np.ndarray:
-    """Settle all rounds with the contract's code, and return each member's total payment; 1 is an equal share.
+    """Return each member's total payment for these scores, computed with the contract's code; 1 is an equal share.
 
-    `scores` are in units of the loss. Their axes are round, scorer, kind of score (how much an update helped, and how
-    much its new part did) and update.
+    `scores` are in units of the loss. Their axes are round, validator, kind of score and update. The two kinds are how
+    much an update lowered the loss, and how much its new part did, which earlier updates do not explain.
     """
     members, rounds = len(run.sizes), len(scores)
     task = task_of("merit", members, rounds)

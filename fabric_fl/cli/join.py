@@ -209,7 +209,10 @@ def _existing_request(target: Path, invitation: Invitation) -> Request | None:
 
 
 def _request_instructions(request: Request, invitation: Invitation, target: Path, *, sent: bool) -> str:
-    """Return the message that tells a newcomer where its join request goes, and which words to read to the members."""
+    """Return the message that tells a new organisation how its request to join reaches the network's members.
+
+    It includes the request's verification words, which the newcomer reads aloud to each member that votes.
+    """
     contact = f" ({invitation.contact})" if invitation.contact else ""
     first = f"{invitation.host} has your request{contact}." if sent else f"Send {target} to {invitation.host}{contact}."
     return (

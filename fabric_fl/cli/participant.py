@@ -301,9 +301,10 @@ def _print_conclusion(me: Participant, model: CommittedModel, own: SavedDataOpti
 
 
 def _benefit_sentence(me: Participant, task: str, lines: LiveLines) -> str:
-    """Estimate with the other organisations whether the common model beats their own, and return it as a sentence.
+    """Return a sentence on whether the common model predicts better than the models that organisations train locally.
 
-    Return "" if the estimate fails or is interrupted.
+    The organisations compute this estimate together. If that fails or is interrupted, a message is printed and the
+    result is "".
     """
     try:
         return me.benefit(task)
@@ -377,7 +378,10 @@ def _preload_table(me: Participant, task: Task) -> None:
 
 
 def _ask_about_answers(me: Participant, task: str) -> None:
-    """On a terminal, ask for confirmation if the table raises an open question."""
+    """On a terminal, ask the user whether to take part although the organisation's table may have been misread.
+
+    The prompt lists the unresolved questions about the table, such as whether all records really have the same outcome.
+    """
     from fabric_fl.tasks.taskgroup import Question
 
     record = Question(me.ledger, task).current
@@ -388,7 +392,10 @@ def _ask_about_answers(me: Participant, task: str) -> None:
 
 
 def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:
-    """On a terminal, ask for confirmation if a few corrected values would cause records to be excluded."""
+    """On a terminal, ask the user whether to join an analysis although some records would be excluded from it.
+
+    This applies to records that are excluded because a few of their values were corrected since an earlier analysis.
+    """
     from fabric_fl.analyses.jobs.disclosure_preview import select_records
     from fabric_fl.learning import TrainingTask
     from fabric_fl.learning.registry import kind_of

@@ -412,7 +412,7 @@ def _read_task_draft(file: Path, profile: Path, plain: bool) -> TaskDraft:
 
 
 def _stuck_round_advice(ledger: FLLedger, status: TaskStatus, stop: Stopped | None) -> Iterator[str]:
-    """Yield how long a round has waited for organisations that cannot be replaced, and how to go on without them."""
+    """Yield lines of text about a task that is blocked by missing organisations, and how to continue without them."""
     from fabric_fl.ledger import LedgerRefused
     from fabric_fl.reporting.series_names import disclosure, next_name, without_command
     from fl_chaincode.records import Round

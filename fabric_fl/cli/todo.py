@@ -39,7 +39,7 @@ def todo(profile: Path, out: Output) -> None:
 
 
 def last_line(profile: Path) -> None:
-    """Print the most urgent required step to stderr, if the output is a terminal."""
+    """Print the most urgent required step of the to-do list to stderr, if the output is a terminal."""
     if not (sys.stdout.isatty() and sys.stderr.isatty()):
         return
     try:
@@ -75,14 +75,21 @@ def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
 
 
 def _complete_other_step(step: Step) -> Step:
-    """Add `--profile FOLDER` to another organisation's command, so that this one does not run it by mistake."""
+    """Return another organisation's to-do step with the placeholder `--profile FOLDER` added to its command.
+
+    This keeps users from running the command as their own organisation by mistake.
+    """
     from dataclasses import replace
 
     return replace(step, command=f"{step.command} --profile FOLDER") if step.command.startswith("fabric-fl ") else step
 
 
 def _complete_own_step(step: Step, private: Path, profile: Path) -> Step:
-    """Complete the organisation's own command with its folder, and with the data that it took part with before."""
+    """Return one of this organisation's to-do steps with its command ready to run.
+
+    `--profile` is added unless the environment already names the folder. `participant run` also gets the data options
+    that were saved when the organisation last ran it for this task.
+    """
     from dataclasses import replace
 
     from fabric_fl._command_text import command_line

@@ -126,7 +126,10 @@ def actions_to_offer(
 
 
 def _choice(function: str, task: str, about: Mapping[str, Any]) -> tuple[str, str, tuple[Button, ...]]:
-    """Return the description, command and web buttons for a pending ledger action that a person must decide."""
+    """Return the description, shell command and web buttons for a pending decision, such as a vote or starting a task.
+
+    `function` is the contract function that records the decision, and `about` has the details of what is proposed.
+    """
     if function == "validators:Vote":
         who, q = about["validators"], str(about["q"])
         agree = Button("Agree", "elect", {"task": task, "validators": " ".join(who), "q": q})
@@ -156,7 +159,7 @@ def _choice(function: str, task: str, about: Mapping[str, Any]) -> tuple[str, st
 
 
 def vote(kind: str, subject: str, request: str) -> tuple[str, tuple[Button, ...]]:
-    """Return the command and the buttons with which a member votes on a motion."""
+    """Return the shell command and the web interface's buttons with which a member votes on a consortium's motion."""
     motion = {"kind": kind, "subject": subject, "request_id": request}
     refuse = Button("Refuse", "vote", {**motion, "against": "yes"})
     if kind in ON_THE_CHANNEL:

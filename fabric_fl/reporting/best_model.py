@@ -47,7 +47,9 @@ def best_model(board: ScoreBoard) -> BestModel | None:
 
 
 def number_to_use(ledger: FLLedger, task: str) -> int:
-    """Return the number of the model that people should use: the best one, or the newest where nobody measured a loss.
+    """Return the number of a task's recommended model: the one with the lowest held-out loss.
+
+    For an analysis, or if no validator has measured a loss, it is the newest model.
 
     Raises:
         LedgerRefused: There is no such task.

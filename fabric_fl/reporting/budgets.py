@@ -48,9 +48,9 @@ def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[s
 
 
 def _running(ledger: FLLedger, task: Task) -> list[tuple[Task, dict[str, int]]]:
-    """Return the running tasks that spend the same privacy budgets as this task, each with what it has charged.
+    """Return the running tasks that add noise and have this task's purpose, and so spend the same privacy budgets.
 
-    The charge is the number of the last model charged to each trainer.
+    Each comes with a dict that gives, by MSP ID, the last model for which a trainer's privacy budget was charged.
     """
     running = {head.task for head in ledger.records(Head, {"status": RUNNING})}
     return [
@@ -80,12 +80,14 @@ class StatementLine:
 
 
 def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tuple[StatementLine, ...]:
-    """Return a statement of a privacy budget, with one line per task in chronological order.
+    """Return the account statement of a privacy budget: the epsilon spent and left after each task, oldest first.
+
+    A last line without a task gives the ledger's total if that differs from the sum over the tasks.
 
     Args:
         ledger: The ledger, or a local copy of it.
         budget: The privacy budget.
-        first: By task ID, the time of the owner's first charge, in ms since 1970.
+        first: By task ID, when the task first spent some of this privacy budget, in ms since 1970.
     """
     charges = [
         (task, charge.j)

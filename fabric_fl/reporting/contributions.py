@@ -95,7 +95,7 @@ def contributions(task: Task, settlements: Sequence[Settlement]) -> Contribution
 
 
 def relative(values: Mapping[str, float]) -> dict[str, float]:
-    """Return values scaled so that they average 1; if all are 0, each is average."""
+    """Return the values scaled so that their mean is 1; if they sum to 0, each becomes 1."""
     total = sum(values.values())
     return {msp_id: value * len(values) / total if total else 1.0 for msp_id, value in values.items()}
 
@@ -148,7 +148,7 @@ def _krum_notices(task: Task) -> Iterator[str]:
 
 
 def _checking_notices(task: Task, in_form: bool) -> Iterator[str]:
-    """Yield a warning if some trainers are not validators, and so cannot earn the tokens for checking."""
+    """Yield a warning if some trainers are not validators, and so cannot earn the tokens paid for validating."""
     scoring, others = task.scoring, [trainer for trainer in task.trainers if trainer not in task.validators]
     if not others or not scoring.is_cumulative or not scoring.checking_percent:
         return
@@ -190,7 +190,10 @@ def _rule_notices(task: Task, in_form: bool) -> Iterator[str]:
 
 
 def _grades(task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[str, float]]:
-    """Yield, after each round, the latest cumulative contribution grade of each scored organisation."""
+    """Yield, after each round, each scored organisation's contribution to the task so far, by MSP ID.
+
+    An organisation that is not scored in a round keeps its last value. The same dict is updated and yielded each time.
+    """
     grades: dict[str, float] = {}
     for settlement in settlements:
         # Validators without held-out records count as scorers, and leave every score at 0 and every grade at average.
@@ -216,7 +219,7 @@ def _mean_shares(_task: Task, settlements: Iterable[Settlement]) -> Iterator[Map
 
 
 def _trains(task: Task) -> bool:
-    """Return whether the task trains a model; an analysis adds up totals, which are always masked."""
+    """Return whether a task trains a predictive model, as opposed to being a statistical analysis."""
     return not kind_of(task.model.kind).results
 
 

@@ -108,9 +108,9 @@ def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure
 
 
 def by_history(ledger: FLLedger) -> Times:
-    """Return a function that looks up the first and last time at which some ledger records were written.
+    """Return a function that finds in the ledger's history when the given records were first and last written.
 
-    The times are those of the sender's clock.
+    The times are in ms since 1970, by the clock of the organisation that sent the transaction.
     """
 
     def times(records: Sequence[Record]) -> Span | None:
@@ -134,7 +134,7 @@ def format_span(span: Span | None) -> str:
 
 
 def _write_times(ledger: FLLedger, record: Record) -> Iterator[int]:
-    """Yield when a record was first written, and when its name, description or contact changed."""
+    """Yield the times (ms since 1970) when a ledger record was created or its name, description or contact changed."""
     previous: tuple[object, ...] | None = None
     for version in reversed([*ledger.history(record.key)]):
         about = version.record or {}
@@ -161,7 +161,10 @@ def _group_by_task(records: Iterable[Reveal | Exchange | Opening | Validation]) 
 
 
 def _computed(task: Task, number: int) -> str:
-    """Return a phrase that counts what an organisation sent in a task: model updates, sets of sums, or counts."""
+    """Return a phrase for `number` submissions to a task, such as "2 sets of sums", for the log of disclosed data.
+
+    Depending on the task, they are called tables of counts, sets of sums, or updates of the model.
+    """
     if task.model.kind == COUNTS:
         return _count_phrase(number, "table", "of counts")
     if kind_of(task.model.kind).results:
@@ -180,7 +183,7 @@ def _with_count_phrase(records: Sequence[Record], one: str, what: str) -> tuple[
 
 
 def _self_disclosures(ledger: FLLedger, msp_id: str) -> Iterator[tuple[str, Sequence[Record]]]:
-    """Yield what an organisation has published about itself."""
+    """Yield (description, ledger records) for an organisation's registration, data declarations and privacy budgets."""
     own = [participant for participant in ledger.participants() if participant.msp_id == msp_id]
     yield "your organisation's name and contact", own
     declarations = ledger.declarations(msp_id)

@@ -71,7 +71,7 @@ def scored_groups(task: Task) -> tuple[tuple[str, ...], ...]:
 
 
 def warnings(groups: tuple[Mapping[str, int], ...]) -> Iterator[str]:
-    """Yield a warning for each masked group in which one member's weight dominates."""
+    """Yield a warning for each secure aggregation group in which one member's weight in the sum dominates."""
     yield from (notice for notice in map(unequal_weights_warning, groups) if notice is not None)
 
 
@@ -96,9 +96,11 @@ def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
 
 
 def difference(before: Task, after: Task) -> str:
-    """Return a notice about what the masked sums of two tasks on the same data reveal together.
+    """Return a notice about what the sums of a masked task and its continuation reveal if their trainers differ.
 
-    For a repeated analysis, the notice says instead when the repetition begins.
+    Subtracting one sum from the other gives the total update of the trainers that are in only one of the tasks. If
+    nothing is revealed in this way, the notice says that `after` continues from the model of `before`. For a repeated
+    analysis, it says when the repetition begins.
     """
     if after.series is not None:
         return (

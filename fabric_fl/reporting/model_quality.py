@@ -51,12 +51,14 @@ class Outcome:
 
 
 def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]]) -> Outcome | None:
-    """Summarise a task's model quality: main metric, best model and a sentence; None before any was measured.
+    """Return a summary of how well a task's models predict; None if validators have not measured any metric yet.
+
+    It has the main metric, the best round, a constant guess's value for comparison, and a sentence for users.
 
     Args:
         loss: The name of the model's loss.
         data: The task's schema as text; None if it has none.
-        settled: Metrics in millionths, by round.
+        settled: The validators' metrics in millionths, by round.
     """
     measured = {number: values for number, metrics in settled.items() if (values := metric_values(metrics))}
     if not measured:
@@ -77,15 +79,15 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
 
 
 def curve_metric(metrics: Collection[str], *, is_counted: bool) -> str:
-    """Return the name of the metric to plot over rounds: the main one, or the loss if record counts are hidden.
+    """Return the name of the metric to plot over rounds: that of `main_metric`, or the loss if not `is_counted`.
 
-    A task that hides its numbers of records rounds proportions such as accuracy, but not the loss.
+    A task that does not publish its numbers of held-out records rounds proportions such as accuracy, but not the loss.
     """
     return "loss" if not is_counted and "loss" in metrics else main_metric(metrics)
 
 
 def main_metric(metrics: Collection[str]) -> str:
-    """Return the name of the metric to show first: the most preferred known one, else the first alphabetically."""
+    """Return which of these metric names to show first: the first in `_METRIC_PREFERENCE`, else the first by name."""
     return next((name for name in _METRIC_PREFERENCE if name in metrics), min(metrics))
 
 
@@ -95,7 +97,10 @@ def is_higher_better(metric: str) -> bool:
 
 
 def decimals(examples: int | None) -> int:
-    """Return how many decimals a sample size justifies: 0.86 for 38 records, 0.863 for 10,000; 3 if it is unknown."""
+    """Return how many decimals to show of a metric that was measured on `examples` records; 3 if that is unknown.
+
+    For example, 38 records give 2 decimals, and 10,000 give 3.
+    """
     return 3 if examples is None else max(2, int(math.log10(max(1, examples)) / 2) + 1)
 
 

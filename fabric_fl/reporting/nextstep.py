@@ -183,7 +183,10 @@ def _membership(ledger: FLLedger, me: str, participants: Mapping[str, Participan
 
 
 def _missed_previous_round(ledger: FLLedger, status: TaskStatus) -> tuple[str, ...]:
-    """Return the organisations that missed the previous round, if it was aborted. An abort restarts the timer."""
+    """Return the organisations that missed the previous round, if that round was aborted.
+
+    They would not look overdue otherwise, because an abort resets the time for which the task has been waiting.
+    """
     if status.finished or status.round.number == 1:
         return ()
     before = ledger.round(status.task.id, status.round.number - 1)
@@ -200,10 +203,11 @@ def _start_participant_steps(
     *,
     started: bool,
 ) -> Iterator[Step]:
-    """Yield a step for each participant to start: it has not joined, or is overdue by the task's `patience_s`.
+    """Yield to-do steps that ask organisations to start `participant run` for a task that is waiting for them.
 
-    Participants that sent a task's initial counts are still running and join automatically, so they also get
-    `patience_s` seconds to join. Organisations that have left or declined are skipped.
+    An organisation is asked if it has not joined, missed the last round, or is overdue by the task's `patience_s`.
+    Those that sent the task's initial counts are still running and join automatically, so they also get `patience_s`
+    seconds to join. Organisations that have left or declined are skipped.
     """
     task = status.task
     name = name_of(task)
@@ -232,7 +236,7 @@ def _start_participant_steps(
 
 
 def _by_command(task: Task, organisations: Iterable[str]) -> dict[str, tuple[str, ...]]:
-    """Group organisations by the command that starts their participant, which depends on whether they have data."""
+    """Group organisations by the `participant run` command that they need for a task, which varies with their data."""
     record = task.to_json()
     commands: dict[str, tuple[str, ...]] = {}
     for organisation in organisations:
@@ -302,9 +306,9 @@ def _rejected_update_steps(ledger: FLLedger, status: TaskStatus) -> Iterator[Ste
 
 
 def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
-    """Yield an optional step for the creator to cancel a task whose loss no longer improves.
+    """Yield an optional to-do step that advises a task's creator to cancel it, if its loss no longer improves.
 
-    The step names the cost of the last rounds.
+    The step says how many models are still to be trained, and how many tokens they may cost.
     """
     task, head = status.task, status.head
     losses: list[float] = []

@@ -137,7 +137,10 @@ def _round_payment(
 
 
 def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
-    """Return the scores that a trainer or masked group received from validators outside it, by validator."""
+    """Return the scores that the trainer or masking group `own` received for its update, by validator.
+
+    Scores that the trainer or the group's members gave to themselves are omitted. The result is empty if `own` is None.
+    """
     if own is None:
         return {}
     return {scorer: scores[own] for scorer, scores in given.items() if scorer not in units[own] and own in scores}
@@ -146,9 +149,10 @@ def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mappi
 def _by_merit(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
 ) -> RoundPay:
-    """Return a round's payment record with the scores and grades of the scoring rule `merit` filled in.
+    """Return `pay` with the round's scores and contributions filled in, under the scoring rule `merit`.
 
-    The cumulative scores in `cumulative` are updated too.
+    `own` names the trainer or masking group whose payment is explained. The cumulative scores in `cumulative` are
+    updated too.
     """
     assessed = merit_rule.assess(units, openings, cumulative.of(Merit, tuple(units)))
     cumulative.update(assessed.merits)
@@ -169,9 +173,10 @@ def _by_merit(
 def _by_standing(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
 ) -> RoundPay:
-    """Return a round's payment record with the scores and grades that follow from cumulative standings.
+    """Return `pay` with the round's scores and contributions filled in, under the scoring rule `standing`.
 
-    The standings in `cumulative` are updated too.
+    That rule compares an organisation's cumulative score with that of an average organisation. `own` names the trainer
+    or masking group whose payment is explained. The cumulative scores in `cumulative` are updated too.
     """
     marks = {scorer: opening.scores for scorer, opening in openings.items()}
     before = cumulative.of(Standing, tuple(units))
@@ -189,7 +194,10 @@ def _by_standing(
 def _by_medians(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], _cumulative: CumulativeScores
 ) -> RoundPay:
-    """Return a round's payment record with each update graded by its median score, or 0 if that is negative."""
+    """Return `pay` with the round's scores filled in, under the scoring rule `leave-one-out`.
+
+    Each update is paid in proportion to the median of its validators' scores, where a negative median counts as 0.
+    """
     given = {scorer: opening.scores for scorer, opening in openings.items()}
     scores = {unit: rewards.lower_median(list(_scores_from_others(units, unit, given).values())) for unit in units}
     positive = {unit: max(0, score) for unit, score in scores.items()}

@@ -112,7 +112,10 @@ def _training_pay_lines(task: Task, msp_id: str, round_: RoundPay) -> Iterator[s
 
 
 def _contribution_lines(round_: RoundPay, msp_id: str, results: Mapping[str, int]) -> Iterator[str]:
-    """Yield the lines that scale an organisation's result to a contribution, and convert that to tokens."""
+    """Yield lines of text that show how an organisation's contribution and its tokens for training are calculated.
+
+    `results` has all organisations' contributions in the round, by MSP ID, before they are scaled to average 1.
+    """
     contribution, count = f"{relative(results)[msp_id]:.2f}", len(results)
     if any(results.values()):
         everybody = " + ".join(map(grade, results.values()))
@@ -126,7 +129,10 @@ def _contribution_lines(round_: RoundPay, msp_id: str, results: Mapping[str, int
 
 
 def _merit_lines(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
-    """Yield the lines that explain an organisation's result under the rule `merit`, for help and for novelty."""
+    """Yield lines of text that show how an organisation's contribution follows from the scoring rule `merit`.
+
+    The rule rates how much the organisation's updates lowered the loss, and how much of that effect was new.
+    """
     accounts = round_.accounts
     if round_.helped is None or round_.new is None:
         yield _TOO_FEW
@@ -145,7 +151,11 @@ def _merit_lines(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
 def _account_lines(
     title: str, marks: Mapping[str, int], tally: merit_rule.Tally, doubt: str, account: Account
 ) -> Iterator[str]:
-    """Yield the lines that derive one ratio of the rule `merit` (help or novelty) from the validators' scores."""
+    """Yield lines of text that show how validators' scores give one of the two ratios of the scoring rule `merit`.
+
+    A ratio compares the organisation's cumulative score with a typical member's, either for how much its updates
+    lowered the loss, or for how much of that effect was new.
+    """
     yield f"{title}: " + _scores_with_scorers(marks) + "."
     yield f"  The {_middle(marks)} score counts: {points(tally.score)}. The typical update has {points(tally.typical)}."
     if tally.counted != tally.score:
@@ -161,14 +171,22 @@ def _account_lines(
 
 
 def _ratio_formula(own: int, typical: int, neutral: int, result: int) -> str:
-    """Return the worked formula (neutral + own) / (neutral + typical) = result, as text with its numbers."""
+    """Return the calculation of an organisation's score relative to a typical member's, as text with its numbers.
+
+    The formula is (neutral + own) / (neutral + typical) = result. `own` and `typical` are cumulative scores. `neutral`
+    grows with the validators' disagreement, and pulls the ratio towards 1.
+    """
     limited = "" if 0 <= own + neutral <= 2 * (typical + neutral) else ", because it is kept between 0 and 2"
     both = points(neutral)
     return f"({both} + {points(own)}) / ({both} + {points(typical)}) = {grade(result)}{limited}.".replace("+ -", "- ")
 
 
 def _standing_lines(round_: RoundPay, after: Standing, result: int) -> Iterator[str]:
-    """Yield the lines that derive an organisation's result from its cumulative points and the average's."""
+    """Yield lines of text that show how an organisation's contribution follows from the scoring rule `standing`.
+
+    They list the round's scores, and compare the organisation's cumulative score with an average organisation's.
+    `result` is the contribution before it is scaled to average 1.
+    """
     yield from _score_lines(round_)
     own, average, both = points(after.credit), points(after.mean), points(2 * after.doubt)
     yield f"So far it has {own} points, and an average organisation {average}. Doubt adds {both} to either."
@@ -179,7 +197,10 @@ def _standing_lines(round_: RoundPay, after: Standing, result: int) -> Iterator[
 
 
 def _score_lines(round_: RoundPay) -> Iterator[str]:
-    """Yield the lines that list the validators' scores for an update, the one that counts, and their disagreement."""
+    """Yield lines of text that explain an update's score in one round, under the scoring rule `standing`.
+
+    They list the validators' scores, the median that is used, and how far the validators disagree.
+    """
     if len(round_.marks) < MIN_SCORERS:
         yield _TOO_FEW
         return
@@ -226,7 +247,10 @@ def _middle(marks: Mapping[str, int], side: str = "higher") -> str:
 
 
 def points(score: int) -> str:
-    """Format a contribution score in points, with one decimal from 10 on and three decimals below."""
+    """Format a score, given in millionths of the loss, in points (thousandths of the loss): 12500 is "12.5".
+
+    Values of 10 points or more get at most one decimal, and smaller ones at most three.
+    """
     value = score / _POINT
     text = f"{value:.1f}" if abs(value) >= 10 or not score else f"{value:.3f}"
     return text.rstrip("0").rstrip(".")

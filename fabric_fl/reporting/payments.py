@@ -45,7 +45,10 @@ def split_payments(task: Task, rounds: Iterable[ScoredRound]) -> dict[str, Payme
 
 
 def split_round(task: Task, settlement: Settlement, included: tuple[str, ...]) -> dict[str, Payment]:
-    """Return one round's payments by MSP ID, given the trainers whose updates are in its model."""
+    """Split each organisation's payment for a round into tokens for training and for validating, by MSP ID.
+
+    `included` names the trainers whose updates were aggregated in the round.
+    """
     training = _for_training(task, settlement, included)
     return {
         msp_id: Payment(training.get(msp_id, 0), paid - training.get(msp_id, 0))
@@ -54,12 +57,18 @@ def split_round(task: Task, settlement: Settlement, included: tuple[str, ...]) -
 
 
 def is_checking_uneven(payments: Mapping[str, Payment]) -> bool:
-    """Return whether the payments for checking differ, so that a table must show training and checking separately."""
+    """Return whether organisations were paid different amounts for validating.
+
+    If so, a table of payments must show the amounts for training and for validating separately.
+    """
     return len({payment.checking for payment in payments.values()}) > 1
 
 
 def _for_training(task: Task, settlement: Settlement, included: tuple[str, ...]) -> Mapping[str, int]:
-    """Recompute each organisation's payment for training in a round; the ledger stores only total payments."""
+    """Recompute each organisation's payment for training in a round, without what it was paid for validating.
+
+    The ledger stores only the sum of the two.
+    """
     checking = checking_share(task, settlement.share)
     if not checking or settlement.grades is None:
         return settlement.payments

@@ -31,7 +31,7 @@ class Validity:
 
     @property
     def is_valid(self) -> bool:
-        """Whether the question was neither withdrawn nor replaced."""
+        """Whether the result can still be used: its creator has neither withdrawn nor replaced it."""
         return not (self.withdrawn or self.replaced_by)
 
     @property
@@ -52,7 +52,7 @@ class Validities:
         self._ledger = ledger
 
     def of(self, question: Question) -> Validity:
-        """Return whether a question is still valid.
+        """Return a record of whether a question's result was withdrawn or replaced, and which question it corrects.
 
         Raises:
             LedgerRefused: There is no such question.
@@ -67,7 +67,10 @@ class Validities:
 
     @cached_property
     def _corrections(self) -> dict[str, str]:
-        """A mapping from each valid corrected version of a question to the name of the question that it replaces."""
+        """The name of the question (task) that each corrected question replaces, by the corrected question's name.
+
+        A correction counts only if it has the same creator as the original, and was neither cancelled nor withdrawn.
+        """
         corrections = {}
         for task in self._ledger.tasks():
             terms = terms_of(task.data) if '"replaces"' in (task.data or "") else None  # reading all terms is slow

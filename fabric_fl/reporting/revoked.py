@@ -63,7 +63,10 @@ def revoked_data(ledger: FLLedger, task: str, j: int | None = None) -> tuple[Rev
 
 
 def _revoked_in_lineage(ledger: FLLedger, task: str, j: int | None, seen: set[str]) -> Iterator[RevokedData]:
-    """Yield the revoked data behind a model, and recursively behind the models from which its task started."""
+    """Yield the revoked data declarations under which model `j` of a task was trained; the newest model if `j` is None.
+
+    If the task started from another task's model, that model's revoked data are yielded too, recursively.
+    """
     seen.add(task)
     model = ledger.latest_model(task) if j is None else ledger.model(task, j)
     reached: dict[tuple[str, str, int], list[int]] = {}

@@ -98,8 +98,8 @@ def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iter
 
     Args:
         task: The task.
-        settlements: The rounds to look at, in their order.
-        openings: The opened scores of at least these rounds.
+        settlements: The ledger's payment records of the rounds to examine, in order.
+        openings: The scores that validators have revealed, for at least these rounds.
     """
     if not task.scoring.by_merit:
         return ScoreFindings()
@@ -124,7 +124,10 @@ def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iter
 def _rounds(
     task: Task, groups: Units, settlements: Iterable[Settlement], openings: Iterable[Opening]
 ) -> Iterator[tuple[Units, Mapping[str, Opening]]]:
-    """Yield, for each settled round, the scored trainers or groups and the validators' scores that counted."""
+    """Yield, for each round in `settlements`, the trainers or masking groups that were scored, and their scores.
+
+    The scores are given by validator, and include only those that were complete and revealed in time for the payments.
+    """
     by_round: dict[int, list[Opening]] = defaultdict(list)
     for opening in openings:
         by_round[opening.round].append(opening)
@@ -165,11 +168,15 @@ def _kinds(
 
 
 def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
-    """Return whether an update raised the loss, by more than the scorers' disagreement explains.
+    """Return whether an update raised the validators' held-out loss by more than their disagreement explains.
 
-    A member with wrong labels also uses them to score, which inflates the disagreement about every update but its own.
-    So an update also counts as harmful if all its scorers found harm and agree closely, in a round whose median update
-    lowered the loss.
+    A member with wrong labels also uses those labels to score the others' updates, which inflates the disagreement
+    about them. So an update also counts as harmful if all validators that scored it found harm and agree closely, in a
+    round whose median update lowered the loss.
+
+    Args:
+        tally: The summary of the update's scores, and of the typical update's in the same round.
+        scores: Each validator's score for the update; negative if the update raised the loss.
     """
     gap = tally.typical - tally.score
     is_unanimous = max(scores) < 0 < tally.typical and gap > merit_rule.CAUTION * tally.disagreement
@@ -177,7 +184,11 @@ def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
 
 
 def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
-    """Return whether an update looks copied: most validators that it helped found nothing new in it."""
+    """Return whether an update looks copied: it lowers the loss, but only by repeating what was already known.
+
+    `scores` has two numbers from each validator: how much the update lowered its loss, and how much the update's new
+    part did. Of the validators that clearly gained, a majority must have found the second number negligible.
+    """
     found_nothing = [abs(new) <= negligible for helped, new in scores if helped > 10 * negligible]
     return len(found_nothing) >= MIN_SCORERS and _is_majority(found_nothing)
 
@@ -188,9 +199,10 @@ def _is_majority(votes: Sequence[bool]) -> bool:
 
 
 def _idle_rounds(kinds: Counter[str]) -> IdleRounds | None:
-    """Return in how many rounds a member's update was zero, copied or harmful; None if there were none.
+    """Return in how many rounds a member's update was zero, copied or harmful; None if there were no such rounds.
 
-    Harmful rounds count only if they are too frequent to be chance.
+    `kinds` counts the member's updates by these labels. Harmful updates are reported only if they occur in more than a
+    tenth of its scored rounds, because honest updates occasionally raise the loss too.
     """
     scored = kinds.total()
     harmful = kinds["harmful"] if _BY_CHANCE * kinds["harmful"] > scored else 0

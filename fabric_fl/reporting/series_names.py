@@ -36,19 +36,23 @@ def following_name(newest: str, name: str) -> str:
 
 
 def _numbered(name: str, number: int) -> str:
-    """Return the ID of a later task with this name; a long name is shortened to make room for the number."""
+    """Return the task ID `name-number`, such as `cancer-2`, shortening `name` if the ID would be too long."""
     ending = f"-{number}"
     return name[: LONGEST_ID - len(ending)] + ending
 
 
 def _number(task: str, name: str) -> int:
-    """Return the position of a task among those with this name, from 1; 0 if it is not one of them."""
+    """Return a task ID's position in the series `name`, `name-2`, `name-3` and so on, from 1; 0 if it is not in it."""
     match = re.search(r"-([2-9]|[1-9][0-9]+)$", task)
     return int(match[1]) if match and task == _numbered(name, int(match[1])) else int(task == name)
 
 
 def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str]) -> str:
-    """Return which updates a continuation without these trainers would disclose, in sentences; "" if none."""
+    """Return a warning if continuing a masked task without the `absent` trainers would reveal a member's update.
+
+    The sums of the new task, called `name`, can be compared with those of earlier tasks. The warning names the members
+    concerned and the option that accepts the risk. It is "" if no such disclosure is found.
+    """
     if task.masking is None or not _can_continue(task, absent) or _becomes_plain(task, absent):
         return ""
     trainers = tuple(trainer for trainer in task.trainers if trainer not in absent)

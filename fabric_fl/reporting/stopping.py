@@ -7,7 +7,7 @@ from fl_chaincode.training.early_stopping import PATIENCE
 
 
 def stopped_unmeasured(task: Task, head: Head) -> str:
-    """Return a sentence if a task has ended early only because nobody measured its metric; otherwise ""."""
+    """Return a sentence if a task stopped early because no validator measured its early-stopping metric; else ""."""
     if task.stop is None or head.stopped != PATIENCE or head.best is not None:
         return ""
     return (

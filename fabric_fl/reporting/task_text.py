@@ -110,7 +110,10 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
 
 
 def _end(task: dict[str, Any], is_analysis: bool) -> str:
-    """Return a sentence on when a task ends. For an analysis that runs to convergence, omit the stop metric."""
+    """Return a sentence that says when a task ends: after its planned rounds, or earlier by its stopping rule.
+
+    For an analysis that runs to convergence, the sentence says so in plain words instead of naming the rule's metric.
+    """
     stop, most = task.get("stop"), count_of(task["rounds"], "round" if is_analysis else "model")
     if is_analysis and stop and stop["metric"] == "step":
         return f"It ends when the numbers no longer change, after {most} at most."

@@ -22,27 +22,31 @@ SINGLE, TWO, SEVERAL = "alone", "two", "several"
 
 
 def who_reads(task: Task, member: str | None = None, known: MaskedTasks | None = None) -> tuple[str, ...]:
-    """Return clauses on who can read what, addressed to one trainer or about the task in general.
+    """Return phrases that tell users who can read the updates or totals that organisations send in a task.
 
     Args:
         task: The task.
-        member: MSP ID of the reader, if it is a trainer.
-        known: The masked tasks on the ledger. Without them, combinations of tasks are not described.
+        member: MSP ID of the trainer to whom the phrases are addressed; None to describe the task in general.
+        known: The masked tasks on the ledger. Without them, what several tasks reveal together is not described.
     """
     return tuple(clause for _, clause in who_learns(task, member, known))
 
 
 def who_learns(task: Task, member: str | None, known: MaskedTasks | None = None) -> tuple[tuple[str, str], ...]:
-    """Return clauses on who can read what in a task, each with a level for how many parties or tasks that takes.
+    """Return (level, phrase) pairs that tell users who can read the updates or totals that are sent in a task.
 
-    The levels are `SINGLE` (one member), `TWO` (two colluding members) and `SEVERAL` (a member that compares tasks).
-    The clauses are those of `who_reads`.
+    The level says what it takes: `SINGLE` (one member), `TWO` (two colluding members) or `SEVERAL` (a member that
+    compares tasks). The phrases are those of `who_reads`.
     """
     return tuple(_visibility_clauses(task, member if member in task.trainers else None, known))
 
 
 def _visibility_clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Iterator[tuple[str, str]]:
-    """Yield (level, clause) for what one member, two colluding members, or several tasks together can reveal."""
+    """Yield (level, clause) pairs that tell users who can read what in a task.
+
+    The level says what it takes: one member (`SINGLE`), two colluding members (`TWO`), or a comparison of several tasks
+    (`SEVERAL`). The clause is part of a sentence.
+    """
     counts = task.model.kind == COUNTS
     if task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):
         single, two = (privacy(task), "") if member is None else reader_clauses(task, member)

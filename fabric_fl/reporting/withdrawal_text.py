@@ -29,7 +29,8 @@ TAKEN_BACK = "Nothing more is sent for this question. Totals that include your d
 def after_withdrawal(ledger: FLLedger, msp_id: str, store: str) -> Iterator[tuple[str, str]]:
     """Yield (sentence, command) pairs that tell a withdrawn organisation what was deleted and what remains.
 
-    The pairs also say how its models are marked. Either part of a pair may be "".
+    They also show how to revoke its data declarations, which marks the models that were trained on its data. Either
+    part of a pair may be "".
 
     Args:
         ledger: The ledger.

@@ -121,7 +121,10 @@ class _Module:
         return "" if node is None else GAP
 
     def sentence(self, node: ast.expr | None) -> str:
-        """Return a string expression's text on one line; "" if too few of its words are known statically."""
+        """Return the text of a string expression in the source code, such as an error message, on one line.
+
+        Parts that are computed at run time become placeholders. The result is "" if too few literal words remain.
+        """
         text = re.sub(f"{GAP}+", GAP, " ".join(self.text(node).split()))
         return text if len(re.findall(r"[^\W\d]{2,}", text)) >= (_FEWEST_WORDS if GAP in text else 1) else ""
 
@@ -139,7 +142,11 @@ class _Module:
         return None
 
     def passed(self, message: ast.expr | None, remedy: ast.expr | None) -> Iterator[list[ast.expr | None]]:
-        """Yield an error's message and remedy expressions, then their values at each call if they are parameters."""
+        """Yield the possible `[message, remedy]` pairs of an error that the source code raises, as AST expressions.
+
+        The first pair is the one given. If the message is a parameter of the enclosing function, one more pair follows
+        for each call of that function in this file, with the call's arguments substituted.
+        """
         yield [message, remedy]
         if not isinstance(message, ast.Name) or (function := self._enclosing_function(message)) is None:
             return

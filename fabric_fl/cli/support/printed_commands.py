@@ -44,9 +44,10 @@ def home_option(help_text: str = "The network's folder.", callback: Callable[...
 
 
 def home_or_profile(command: F) -> F:
-    """Give a command about a whole network the option --home, and --profile to name an organisation's folder in it.
+    """Add `--home` and `--profile` to a command that acts on a whole network, as two ways to name that network.
 
-    FABRIC_FL_PROFILE is not read: a variable in the shell must not change which network is stopped or wiped.
+    `--home` is the network's folder, and `--profile` an organisation's folder inside it. FABRIC_FL_PROFILE is not read:
+    a variable in the shell must not change which network is stopped or wiped.
     """
     profile = click.option(
         "--profile",

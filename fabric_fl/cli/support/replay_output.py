@@ -17,7 +17,7 @@ _STATUS = {DIFFERS: 1, NOT_RECOMPUTED: 3}  # click exits with 2 after a usage er
 def status(replay: TaskReplay) -> int:
     """Return an audit's exit status: 0 if all committed results are reproduced, 1 if one differs, 3 if undecided.
 
-    Rounds past the task's horizon are ignored, provided that other rounds were recomputed.
+    Rounds whose files are past the task's retention period are ignored, provided that other rounds were recomputed.
     """
     if (
         replay.outcome == NOT_RECOMPUTED
@@ -44,7 +44,7 @@ def rows(replay: TaskReplay) -> Iterator[tuple[object, ...]]:
 
 
 def replay_json(replay: TaskReplay) -> dict[str, Any]:
-    """Return the replay's result as a dict for JSON output."""
+    """Return the result of an audit, which recomputes a task's rounds, as a dict for JSON output."""
     return {
         "task": replay.task,
         "identical": replay.identical,
@@ -61,7 +61,11 @@ def replay_json(replay: TaskReplay) -> dict[str, Any]:
 
 
 def sentences(replay: TaskReplay) -> Iterator[str]:
-    """Yield an audit's notes: the first difference found, rounds not recomputed, and a task without commits."""
+    """Yield the notes that accompany the verdict of an audit, which recomputes a task's rounds.
+
+    They name the first difference from the ledger and the rounds that could not be recomputed because their files are
+    gone, or say that the task has no committed round.
+    """
     differs = first_difference(replay)
     if differs:
         yield differs

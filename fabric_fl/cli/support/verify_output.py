@@ -91,14 +91,21 @@ def _escape_control_characters(text: str) -> str:
 
 
 def _verdict_label(verification: Verification) -> str:
-    """Return an audit's verdict: "holds", "DOES NOT HOLD", or "the chain holds" if rounds were not recomputed."""
+    """Return the verdict of `audit verify` in a few words.
+
+    It is "DOES NOT HOLD" if a check failed, and "holds" if all passed. It is "the chain holds" if the checks passed but
+    some rounds could not be recomputed.
+    """
     if not verification.holds:
         return "DOES NOT HOLD"
     return "the chain holds" if verification.unchecked else "holds"
 
 
 def _verdict_scope(verification: Verification, compare: bool) -> str:
-    """Return a note on how many rounds an audit recomputed, and on what its reader must still check."""
+    """Return a note on how many rounds `audit verify` recomputed, and on what it does not prove; "" if it ended early.
+
+    With `compare`, the note asks the user to compare the export's root certificates with trusted ones.
+    """
     count = len(verification.rounds) + len(verification.unchecked)
     if not verification.tip or not (verification.holds or count):  # The verification stopped early.
         return ""

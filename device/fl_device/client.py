@@ -150,7 +150,7 @@ class Device:
             self._connection = None
 
     def _send_update(self, work: dict[str, Any]) -> None:
-        """Send the update for a round; train first unless it is still in memory."""
+        """Upload this device's model update or histogram counts for a round, computing them unless already cached."""
         if work["round"] != self._round:
             self._examples = self._data.count(self._require_supported(work["task"]))
             self._round, self._update = "", b""  # Free the old update first: two may not fit in memory.

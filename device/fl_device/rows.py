@@ -15,11 +15,13 @@ _MAX_SHORT_SHARE = 0.1  # Up to this share of the records, rows with too few cel
 
 
 def classify_row(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | None:
-    """Classify a mostly blank table row as `EMPTY`, `HEADERS` or `NOTES`; None if it may be a record or a total.
+    """Classify a mostly blank table row as `EMPTY`, `HEADERS` (a repeated header) or `NOTES` (one filled cell).
+
+    The result is None if the row may be a record or a row of totals.
 
     Args:
-        words: The row's cells, reduced by `heading` to words and unit signs, so that a line of dashes is empty.
-        above: The table's header row and its row of units, if any, with their cells reduced in the same way.
+        words: The row's cells, normalised by `heading`, which drops punctuation, so that a line of dashes is empty.
+        above: The table's header row and its row of units, if any, with their cells normalised in the same way.
     """
     filled = sum(map(bool, words))
     if not filled:
@@ -61,7 +63,7 @@ class RecordShape:
         return len(cells) >= self._shortest and numbers * 2 >= len(self._numbers)
 
     def count_joined_records(self, row: Sequence[object], separator: str) -> int:
-        """Return the number of records that stray quotation marks have joined into this row, or 0."""
+        """Return how many CSV records were merged into this one row by an unbalanced quotation mark; 0 if none were."""
         lines = _LINE_END.split(separator.join(map(str, row)))
         count = sum(self.is_like_record(line.split(separator)) for line in lines)
         return count if count > 1 else 0
@@ -83,4 +85,5 @@ class RecordShape:
 
 
 def _looks_like_number_or_date(word: str) -> bool:
+    """Return whether a cell's case-folded text has a digit and none of the letters a to z, like a number or date."""
     return _NUMERIC.fullmatch(word) is not None and any(map(str.isdigit, word))

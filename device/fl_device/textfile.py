@@ -128,12 +128,15 @@ def encoding_warning(guess: str | None) -> str | None:
 
 
 def repair_torn_lines(text: str) -> str:
-    """Return text without zero bytes, and without a line that a power cut has torn."""
+    """Remove the zero bytes from a file's text, and any incomplete line that a power cut left just before them."""
     return _TORN.sub("", text).replace("\0", "") if "\0" in text else text
 
 
 def blanks_to_separator(line: str) -> str:
-    """Return a line with `BLANKS` in place of the whitespace between its cells."""
+    """Replace the whitespace between the cells of a space-separated line with the separator character `BLANKS`.
+
+    Whitespace within a quoted cell is kept.
+    """
     return BLANKS.join(_BETWEEN_BLANKS.findall(line) if '"' in line else line.split())
 
 
@@ -185,7 +188,10 @@ def _guess_non_latin_encoding(text: bytes, known: str) -> str | None:
 
 
 def _common_share(characters: str, page: str) -> float:
-    """Return the fraction of characters that are frequently used ones in an East Asian double-byte encoding."""
+    """Return the fraction of `characters` that count as frequently used in the East Asian encoding `page`.
+
+    A high fraction suggests that the text was decoded with the correct encoding.
+    """
     common = re.compile(_DOUBLE_BYTE[page][1], re.DOTALL)
     return sum(bool(common.fullmatch(each.encode(page, "replace"))) for each in characters) / max(1, len(characters))
 
@@ -219,7 +225,7 @@ def _looks_garbled(word: str) -> bool:
 
 
 def _decode_fallback(page: str, error: UnicodeError) -> tuple[str, int]:
-    """Read bytes that are not UTF-8 as those of a code page: some programs mix both."""
+    """Codec error handler that decodes invalid UTF-8 bytes with the code page `page`, for files that mix both."""
     if not isinstance(error, UnicodeDecodeError):
         raise error
     return error.object[error.start : error.end].decode(page, "replace"), error.end

@@ -81,9 +81,9 @@ class Totals:
         """Return the indices of the rows in a chunk of a table that hold totals instead of records.
 
         Args:
-            rows: The next rows of the table.
-            count: The number of these rows.
-            sparse: The rows with half of their cells empty or invalid, by index; `heading` has normalised the cells.
+            rows: The chunk. Chunks must be passed in the table's order.
+            count: The number of rows in the chunk.
+            sparse: The normalised cells of the chunk's rows in which half of the cells are empty or invalid, by index.
             later: Returns the table's rows that follow this chunk.
         """
         totals = self._totals_by_label_alone(rows, count, later)
@@ -143,7 +143,10 @@ class Totals:
         known: set[int],
         later: Callable[[], Iterable[Row]],
     ) -> set[int]:
-        """Return the indices of further rows of totals among the mostly blank rows, apart from those in `known`."""
+        """Return the indices of a chunk's mostly blank rows that hold totals, omitting those already in `known`.
+
+        A label such as "Total" does not mark a row of totals if ordinary records have the same text in that column.
+        """
         candidates = (
             (index, self._label_of(words, rows, index)) for index, words in sparse.items() if index not in known
         )
@@ -164,7 +167,10 @@ class Totals:
         return {index for index in labels if not is_name(index)}
 
     def _label_of(self, words: Sequence[str], rows: Rows, index: int) -> tuple[int, str] | None:
-        """Return the position and text of a mostly blank row's totals label; None if the row looks like a record."""
+        """Return the column index and text of the label, such as "Total", that marks a mostly blank row as totals.
+
+        The result is None if the row has no such label, or looks like a record.
+        """
         filled = [(position, word) for position, word in enumerate(words) if word]
         if filled and (filled[0][1] in _UNAMBIGUOUS_WORDS or filled[0][1] in _CERTAIN):
             return filled[0]
@@ -176,20 +182,29 @@ class Totals:
         return None
 
     def _occurs_once_near_end(self, indices: Sequence[int], count: int, later: Callable[[], Iterable[Row]]) -> bool:
-        """Return whether a label occurs once, in one of the last rows of the whole table."""
+        """Return whether a label such as "Total" occurs in only one row, and that row is among the table's last five.
+
+        `indices` are the label's rows in a chunk of `count` rows, and `later` returns the rows after that chunk.
+        """
         room = _LAST_ROWS - (count - indices[0])  # for rows after this stretch
         if len(indices) > 1 or room < 0 or (indices[0] < 2 and not self._above):
             return False
         return next(islice((row for row in later() if any(map(word_of, row))), room, None), None) is None
 
     def _is_subtotal_of_row_above(self, label: str, rows: Rows, index: int, position: int) -> bool:
-        """Return whether a label is the cell above it plus a word such as "Average", as in spreadsheet subtotals."""
+        """Return whether a label repeats the cell above it with a word such as "Average" added, as in "North Average".
+
+        Spreadsheets label their subtotal rows in this way.
+        """
         above = rows.row(index - 1) if index else self._above
         value = heading(word_of(above[position])) if above else ""
         return bool(value) and any(label in (f"{value} {word}", f"{word} {value}") for word in _WORDS)
 
     def _texts_with_totals_word(self, cells: Sequence[object]) -> set[str]:
-        """Return a column's texts that contain a word such as "total". One search rules out most columns."""
+        """Return a column's distinct texts that contain a word such as "total", and so may label a row of totals.
+
+        All texts are first searched at once, for speed, because most columns have no such word.
+        """
         texts = self.texts_of(cells)
         joined = "\n".join(texts).lower()
         hints = [hint for hint in _HINTS if hint in joined]

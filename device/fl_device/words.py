@@ -20,7 +20,10 @@ def folded(text: str) -> str:
 
 
 def heading(text: str) -> str:
-    """Normalise a header for comparison: only its words and unit signs, separated by single spaces."""
+    """Normalise a header or cell for comparison: fold its case, and replace punctuation with single spaces.
+
+    Letters, digits, currency symbols and the symbols of units are kept.
+    """
     kept = (
         char if char.isalnum() or char in _SIGNS or unicodedata.category(char) in ("Sc", "Mn", "Mc") else " "
         for char in folded(text)

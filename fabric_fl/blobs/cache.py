@@ -111,6 +111,7 @@ def _lock_folder(folder: Path) -> IO[bytes]:
 
 
 def _remove_folder_and_unlock(folder: Path, lock: IO[bytes]) -> None:
+    """Delete a blob cache folder, and release its lock by closing the lock file."""
     shutil.rmtree(folder, ignore_errors=True)
     lock.close()
 

@@ -66,7 +66,10 @@ class Directory:
         return self.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the metadata fingerprint that a blob's file had when its digest was last verified, or None."""
+        """Return the file metadata that a blob had when its digest was last verified; None if it never was.
+
+        While the metadata stays the same, a reader need not hash the file again.
+        """
         return self._verified.get(digest)
 
     def nearby(self, digest: str, size: int) -> Path | None:
@@ -190,6 +193,10 @@ class Directory:
             self._rename_to_digest(temporary, digest, durable=durable)
 
     def _rename_to_digest(self, path: Path, digest: str, *, durable: bool = True) -> None:
+        """Rename a verified file to its digest within the store, and remember it as verified.
+
+        With `durable`, the store's directory is synced to disk too.
+        """
         path.replace(self.root / digest)
         if durable:
             sync(self.root)

@@ -88,7 +88,10 @@ class BlobReader:
             return None
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the metadata fingerprint of this organisation's copy of a blob at its last verification, or None."""
+        """Return the file metadata that this organisation's copy of a blob had when its digest was last verified.
+
+        While the metadata stays the same, a reader need not hash the file again. None means that it was never verified.
+        """
         return self._own.verified(digest)
 
     def nearby(self, digest: str, size: int, sources: Iterable[str]) -> Path | None:
@@ -100,7 +103,10 @@ class BlobReader:
         return next((path for path in paths if path is not None), None)
 
     def awaits(self, digest: str, size: int, source: str) -> bool:
-        """Whether an organisation's store is a directory that does not have a blob yet."""
+        """Return whether the blob store of organisation `source` is a local directory that still lacks this blob.
+
+        A caller can then wait briefly for the file to appear, which is faster than fetching it.
+        """
         store = self._others.get(source)
         return store is not None and store.is_directory and store.nearby(digest, size) is None
 

@@ -130,7 +130,10 @@ class Remote:
         return self._copies.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the metadata fingerprint that a blob's local copy had when its digest was last verified, or None."""
+        """Return the file metadata that a blob's cached copy had when its digest was last verified; None if never.
+
+        While the metadata stays the same, a reader need not hash the file again.
+        """
         return self._copies.verified(digest)
 
     def nearby(self, digest: str, size: int) -> Path | None:
@@ -221,7 +224,9 @@ class Remote:
         return copy
 
     def sync(self, digests: Sequence[str]) -> None:
-        """Upload all pending local copies. `digests` is ignored, because finished uploads are already durable.
+        """Upload the blobs that are so far only in the local cache.
+
+        `digests` is ignored, because finished uploads are already durable.
 
         Raises:
             StoreWaitError: The store does not accept writes at the moment.
@@ -354,9 +359,9 @@ def transfer_timeout(size: int) -> float:
 
 
 async def _check_redirect(_session: Any, _context: Any, redirect: Any) -> None:
-    """Reject a redirect that could lead into the reader's own network: another member runs the store.
+    """Raise `ValueError` if a blob web server redirects to another server that is not a public HTTPS address.
 
-    A redirect may stay on the same server, or go to a public address over TLS.
+    Another member runs the server, and must not be able to direct requests into this organisation's private network.
     """
     source, headers = redirect.url, redirect.response.headers
     target = source.join(type(source)(headers.get("Location") or headers.get("URI") or ""))

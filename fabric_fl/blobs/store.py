@@ -164,11 +164,17 @@ class BlobStore:
         return self._place.held(_require_digest(digest), size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the metadata fingerprint that a blob's local file had when its digest was last verified, or None."""
+        """Return the file metadata that a blob's local file had when its digest was last verified; None if never.
+
+        While the metadata stays the same, a reader need not hash the file again.
+        """
         return self._place.verified(_require_digest(digest))
 
     def nearby(self, digest: str, size: int) -> Path | None:
-        """Return the unverified path of a blob if the store is a directory that has a file of this size, else None."""
+        """Return the path at which a blob can be read in place, without verifying its digest.
+
+        The result is None unless the store is a local directory that has a file with this digest as name and this size.
+        """
         return self._place.nearby(_require_digest(digest), size)
 
     @property

@@ -26,7 +26,9 @@ _END = datetime.datetime(2120, 1, 1, tzinfo=datetime.UTC)
 
 
 def ensure_certificate(folder: Path, host: str) -> str:
-    """Issue the device service's TLS certificate anew unless it names this host; return the root's PEM.
+    """Make sure that the device service's TLS certificate covers a host, and return the root certificate in PEM.
+
+    If the certificate is missing or lacks the host, a new one is issued for this host and all earlier ones.
 
     Args:
         folder: The folder with the keys and certificates.
@@ -85,6 +87,7 @@ def _certificate_builder(name: str, issuer: x509.Name, key: ec.EllipticCurvePubl
 
 
 def _subject_alternative_names(certificate: Path) -> list[x509.GeneralName]:
+    """Return the subject alternative names in a PEM certificate file; an empty list if the file does not exist."""
     if not certificate.exists():
         return []
     parsed = x509.load_pem_x509_certificate(certificate.read_bytes())

@@ -42,7 +42,10 @@ class RoundCollector:
             raise
 
     def can_begin(self, task: str, work: Mapping[str, Any]) -> bool:
-        """Return whether enough devices have suitable data, and announce the coming work to waiting devices."""
+        """Return whether enough devices have suitable data for a round to start; log a warning once if not.
+
+        Polling devices are also sent `work`, the coming round's settings, so that they can check their data against it.
+        """
         self.service.expect(work)
         number = len(self.register.ready())
         if number >= self.least:
@@ -59,7 +62,7 @@ class RoundCollector:
         return self._round is not None and self._round.id == name
 
     def open(self, round_: Round) -> None:
-        """Open a round for the devices' updates, and start its deadline."""
+        """Start accepting the devices' updates for a round, and set the time after which stragglers are not awaited."""
         self._round, self._deadline = round_, time.monotonic() + self._within
         self.service.open(round_)
 
@@ -81,7 +84,10 @@ class RoundCollector:
 
     @property
     def capacity(self) -> int:
-        """Return the number of devices for which a round's sums must not overflow."""
+        """An upper estimate of the devices in a round, used to cap their weights so that int64 sums cannot overflow.
+
+        It is twice the number of registered devices, or twice the round's minimum if that is larger.
+        """
         return 2 * max(self.register.number, self.least)
 
     def close(self) -> None:

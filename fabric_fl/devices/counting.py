@@ -35,14 +35,24 @@ class DeviceTable(OwnTable):
         self._collector = collector
 
     def require_fitting(self, data: str) -> None:
-        """Reject columns that devices cannot read. Each device checks for itself whether its data fit."""
+        """Raise `DataError` if the task's data specification `data` has a column that devices cannot read.
+
+        No records are checked here: each device checks its own data against the specification.
+        """
         columns_of(data, self.reading)
 
     def one_answer(self, data: str) -> None:
-        """Return None, so that nobody is warned of a constant target: that is normal for a single machine."""
+        """Return None: skip the check for a target column with only one value, which is normal for a single machine.
+
+        The base class returns a warning for such a column.
+        """
 
     def parts(self, schema: Schema) -> tuple[Table, Table | None]:
-        """Collect the devices' counts, and return a table with the same histograms, and no held-out table."""
+        """Ask the devices for their columns' histograms, and return (synthetic table, None).
+
+        The synthetic table has the devices' combined histograms. None stands for the held-out table, which devices
+        do not supply. The call blocks until enough devices have answered.
+        """
         data = DataSpec(schema).to_text()
         work = {"kind": "counts", "columns": columns_of(data, self.reading)}
         size = sum(map(_histogram_length, schema.columns))

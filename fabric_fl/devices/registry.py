@@ -159,7 +159,10 @@ class Register:
                 self._unsaved_calls.add(name)
 
     def ready(self) -> dict[str, int]:
-        """Return the number of examples of each device that can train and has called within a day."""
+        """Return each usable device's number of examples, by its name.
+
+        A device is usable if it has examples, has reported no error, and has contacted the service within a day.
+        """
         now = time.time()
         with self._lock:
             return {
@@ -182,7 +185,10 @@ class Register:
                 self._unsaved_calls.clear()
 
     def record(self, round_id: str, task: str, waited_for: int, shares: Mapping[str, int]) -> None:
-        """Store a summary of the devices' finished round, replacing the last. `shares` has each one's example count."""
+        """Store a summary of the devices' round that has just ended, replacing that of the previous round.
+
+        `waited_for` is the number of devices expected, and `shares` has the example count of each that took part.
+        """
         with self._write_transaction() as base:
             base.execute("delete from rounds")
             base.execute("delete from shares")
@@ -191,7 +197,7 @@ class Register:
             base.executemany("insert into shares values (?, ?, ?)", [(round_id, *share) for share in shares.items()])
 
     def devices(self) -> list[Device]:
-        """Return all registered devices, with their last contact and share of the last round, sorted by name."""
+        """Return all devices, sorted by name, with their last contact and their share of the last round's examples."""
         self.write()
         with self._lock, _database_errors(self._folder):
             rows = self._database.execute(
@@ -202,7 +208,7 @@ class Register:
         return sorted((Device(*row) for row in rows), key=lambda device: _natural_sort_key(device.name))
 
     def last_round(self) -> LastRound | None:
-        """Return the round that ended last; None before the first."""
+        """Return a summary of the devices' most recently finished round; None if no round has finished yet."""
         with self._lock, _database_errors(self._folder):
             row = self._database.execute(
                 "select task, ended, (select count(*) from shares), waited_for, examples from rounds"
@@ -249,6 +255,7 @@ def _natural_sort_key(name: str) -> list[tuple[int, str]]:
 
 
 def _sha256_of_secret(secret: str) -> bytes:
+    """Return the SHA-256 of a device's secret, which the register stores in place of the secret."""
     return hashlib.sha256(secret.encode()).digest()
 
 

@@ -153,11 +153,11 @@ class Service:
         return str(host), int(port)
 
     def expect(self, work: Mapping[str, Any]) -> None:
-        """Announce the coming work to waiting devices, so that they can check their data against it."""
+        """Set the coming round's settings, which polling devices receive so that they can check their data early."""
         self._expected = work
 
     def open(self, round_: Round) -> None:
-        """Open a training round: give polling devices its work, and accept their updates."""
+        """Make a round the current one, so that polling devices receive its settings and can upload their updates."""
         with self._adding:
             self._round = round_
 
@@ -190,7 +190,7 @@ class Service:
         keeping.cancel()
 
     async def _save_periodically(self) -> None:
-        """Periodically save the devices' calls to the register, and reload the certificate."""
+        """Periodically save the devices' contact times and states, and reload the TLS certificate if it changed."""
         while True:
             await asyncio.sleep(_SAVE_INTERVAL_S)
             try:
@@ -311,7 +311,7 @@ _COUNTED = JSONResponse({"state": "counted"})
 
 
 async def _chunks(content: memoryview) -> AsyncIterator[memoryview]:
-    """Yield the content in chunks, because whatever is sent at once is copied for each device."""
+    """Yield a response body in small chunks, so that the server does not buffer a whole copy for each device."""
     for start in range(0, len(content), _CHUNK_BYTES):
         yield content[start : start + _CHUNK_BYTES]
 
@@ -331,6 +331,7 @@ def _parse_example_count(text: str) -> int | None:
 
 
 def _open_listening_socket(address: str) -> socket.socket:
+    """Return a TCP socket that listens on "host:port"; raise `DeviceError` if the address is invalid or unusable."""
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
     if not host or not re.fullmatch("[0-9]{1,5}", port) or int(port) > 65535:

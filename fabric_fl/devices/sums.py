@@ -52,7 +52,7 @@ class ClippedSums:
         return np.asarray(sum(self._totals.values(), np.zeros(self._size, np.int64)))
 
     def mean(self) -> npt.NDArray[np.float64]:
-        """Return the weighted mean as float64, with the vectors of very large norm scaled down."""
+        """Return the weighted mean of the added vectors as float64, clipping their norms to about twice the median."""
         longest = sorted(self._classes)[(len(self._classes) - 1) // 2] + 1
         mean = np.empty(self._size)
         for start in range(0, self._size, _BLOCK):
@@ -70,7 +70,10 @@ class ClippedSums:
 
 
 def norm_class(values: npt.NDArray[Any]) -> int:
-    """Return c such that a vector's L2 norm is at least 2^(c-1) and below 2^c, from an exact sum of squares."""
+    """Return the power-of-two bucket of an integer vector's L2 norm: the c with 2^(c-1) <= norm < 2^c.
+
+    The sum of squares is exact. A zero vector gives 0.
+    """
     squares = 0
     for start in range(0, len(values), _BLOCK):
         part = values[start : start + _BLOCK].astype(np.int64)

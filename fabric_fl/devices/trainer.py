@@ -93,11 +93,13 @@ class DeviceTrainer:
         return sum(min(number, _weight_cap(examples)) for number in examples.values())
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
-        """Return whether `train` would return without waiting; without a seed, whether enough devices can train.
+        """Advance the devices' training without blocking, and return whether their mean update is ready for `train`.
 
-        With a seed, this also opens a training round for the devices, and ends it once enough devices have sent their
-        updates. The devices train only once for each model, whatever the seed. If they trained twice and one device
-        missed a turn, comparing the two averaged updates could reveal that device's update.
+        With a seed, this opens a training round for the devices, and ends it once enough devices have sent their
+        updates. Without a seed, it opens no round, and only returns whether enough devices have suitable data.
+
+        The devices train only once for each model, whatever the seed. If they trained twice and one device missed a
+        turn, comparing the two averaged updates could reveal that device's update.
         """
         if seed is None:
             return self._collector.can_begin(task.id, self._work_for(task, model))
@@ -119,7 +121,11 @@ class DeviceTrainer:
         return ended is not None
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Return the mean of the devices' updates: the same bits for the same model, after a restart as well."""
+        """Wait for the devices to train the model, and return the weighted mean of their updates.
+
+        The mean is saved to a file, so a repeated call for the same model gives an identical result, even after a
+        restart.
+        """
         poll_until(lambda: self.answers_at_once(task, model, seed), _POLL_S)
         content = np.frombuffer(self._path.read_bytes(), "<f8")
         parts, start = {}, 1
@@ -129,7 +135,7 @@ class DeviceTrainer:
         return TrainResult(Tensors(parts), min(int(content[0]), task.max_examples))
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Measure a model on the organisation's own holdout."""
+        """Return a model's evaluation metrics on the organisation's held-out records. The devices are not involved."""
         return self._holdout_trainer().evaluate(task, model)
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
@@ -183,7 +189,10 @@ class DeviceTrainer:
         return False
 
     def _open_device_round(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Open a training round for the devices. After a restart, it keeps the earlier cap on a device's weight."""
+        """Open a round in which the devices train this model, with a cap on the aggregation weight of each device.
+
+        The cap is saved to a file, so that the same cap applies if the round is reopened after a restart.
+        """
         blob, terms = encode(model), self._path.with_suffix(".json")
         if terms.exists():
             most = json.loads(terms.read_text(encoding="utf-8"))["most"]

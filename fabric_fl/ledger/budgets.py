@@ -13,9 +13,10 @@ def spent_of(budget: Budget) -> str:
 
 
 def spent_at(budget: Budget, epsilon: float) -> tuple[int, ...]:
-    """Convert a spent privacy epsilon to Rényi divergences, assuming a Gaussian mechanism without subsampling.
+    """Return the Rényi divergences that correspond to having spent `epsilon` of a differential privacy budget.
 
-    The result is never less than what the ledger has recorded.
+    The conversion assumes a Gaussian mechanism without subsampling. The result is never less than the spending that
+    the ledger has recorded in `budget`.
     """
     wanted = round(epsilon * 10**6)
     if wanted <= -(-budget.used // 10_000) * 10_000:

@@ -60,7 +60,10 @@ ShownError = ExposureError
 
 
 def masked_tasks(ledger: FLLedger) -> list[Task]:
-    """Return the masked tasks on the ledger, except those that were cancelled before their first round."""
+    """Return the ledger's secure aggregation tasks, except those that were cancelled before their first round.
+
+    Linked analyses (vertical federated learning) are omitted too, because they publish no sum of updates.
+    """
     waited = [head.task for head in ledger.records(Head, {"status": CANCELLED}) if (head.round, head.j) == (1, 0)]
     unopened = [task for task in waited if not ledger.round(task, 1).selected]
     return [
@@ -71,7 +74,11 @@ def masked_tasks(ledger: FLLedger) -> list[Task]:
 
 
 def same_data(ledger: FLLedger) -> Mapping[str, str]:
-    """Group the data-use purposes that share a declared data set, and map each to its group's representative."""
+    """Return a mapping that gives the same value to all data-use purposes for which the same data is used.
+
+    Two purposes are grouped if one organisation has declared the same data digest for both. Each purpose maps to one
+    purpose of its group, which represents the group.
+    """
     first: dict[str, str] = {}
     known: dict[tuple[str, str], str] = {}
 
@@ -89,11 +96,10 @@ def same_data(ledger: FLLedger) -> Mapping[str, str]:
 def exposed_updates(
     task: Task, others: Iterable[Task], same: Mapping[str, str] | None = None, weights: Weights | None = None
 ) -> tuple[ExposedUpdate, ...]:
-    """Return the members' updates that subtracting other masked tasks' sums from this task's would reveal.
+    """Return the members' updates that a differencing attack on secure aggregation would reveal, sorted by member.
 
-    The result is sorted by member.
-
-    Tasks with different purposes are not combined, unless a member has declared the same data for both.
+    The attack subtracts the sums that other masked tasks publish from this task's sums. Tasks with different data-use
+    purposes are not combined, unless a member has declared the same data for both.
 
     Args:
         task: The task to check.
@@ -121,9 +127,10 @@ def exposed_updates(
 
 
 def exposures_to_accept(task: Task, exposures: Sequence[ExposedUpdate], member: str) -> tuple[ExposedUpdate, ...]:
-    """Select the exposed updates that a member must accept before it takes part in a masked task.
+    """Select the privacy risks to which a member must consent before it joins a secure aggregation task.
 
-    These are the member's own update, and those of organisations that are not trainers of the task.
+    `exposures` are the updates that subtracting related tasks' sums would reveal. The member must accept the exposure
+    of its own update, and of the updates of organisations that are not trainers of this task.
     """
     return tuple(case for case in exposures if case.member == member or case.member not in task.trainers)
 
@@ -309,6 +316,7 @@ class _Elimination:
         return self._groups_with_nonzero_coefficient(row.groups)
 
     def _groups_with_nonzero_coefficient(self, amounts: Sequence[int]) -> list[_Group]:
+        """Return the masking groups that a linear combination of sums uses, given one coefficient per basis group."""
         return [group for group, amount in zip(self.basis, amounts, strict=False) if amount]
 
     def _subtract_row_multiple(self, row: _Row, factor: int, other: _Row) -> None:
@@ -323,6 +331,7 @@ class _Elimination:
             self.linked[self._union_find_root(place)] = self._union_find_root(places[0])
 
     def _union_find_root(self, place: int) -> int:
+        """Return the representative of the union-find set that contains index `place`, shortening the path to it."""
         while self.linked[place] != place:
             self.linked[place] = place = self.linked[self.linked[place]]
         return place

@@ -115,7 +115,7 @@ def all_of(msp_ids: Sequence[str]) -> Sentence:
 
 
 def date_in_words(text: str) -> str:
-    """Return a date such as 2027-02-02 as "2 February 2027"; the time that may follow stays."""
+    """Convert a date such as 2027-02-02 to "2 February 2027". A time after the date is appended unchanged."""
     day, _, time = text.partition(" ")
     date = datetime.date.fromisoformat(day)
     return f"{date.day} {date:%B %Y}" + (f", {time}" if time else "")

@@ -59,19 +59,21 @@ class MaskedTasks:
         self._models: dict[str, frozenset[str]] = {}
 
     def without(self, ended: str) -> Self:
-        """Return a copy of these masked tasks without the task `ended`, which ends before it has revealed any sum."""
+        """Return a copy that ignores the task with the ID `ended`, for a task that ends without publishing any sum."""
         return type(self)(self._ledger, (task for task in self.tasks if task.id != ended))
 
     def exposed(self, task: Task, *, use_weights: bool = True) -> tuple[ExposedUpdate, ...]:
-        """Return the members' updates that subtracting related masked tasks' sums from this task's would reveal.
+        """Return the members' updates that a differencing attack on a secure aggregation task would reveal.
+
+        The attack subtracts the sums that related masked tasks publish from this task's sums.
 
         Args:
             task: The task to check, which need not be on the ledger yet.
-            use_weights: Whether to use the weights and table versions with which members have joined, or only who takes
-                part.
+            use_weights: Whether to use the aggregation weights and data table versions with which members have joined,
+                or only who takes part.
 
         Raises:
-            LedgerFormatError: A task whose sums could be combined with this one's needs a newer version.
+            LedgerFormatError: A task whose sums could be combined with this one's needs a newer fabric-fl.
         """
         family = self._subtractable_tasks(task)
         for other in _tasks_linked_by_trainers(
@@ -134,7 +136,10 @@ class MaskedTasks:
         return max(counted, key=lambda weight: (counted[weight], weight), default=None)
 
     def overweight_trainers(self, task: Task) -> Iterator[tuple[str, int]]:
-        """Yield (MSP ID, weight) for each trainer whose weight from earlier masked tasks exceeds `max_examples`."""
+        """Yield (MSP ID, weight) for each trainer whose aggregation weight would exceed the task's `max_examples`.
+
+        A trainer must reuse its weight from earlier secure aggregation tasks on the same data; see `kept_weight`.
+        """
         for member in task.trainers:
             kept = None if _is_analysis(task) else self.kept_weight(task, member)
             if kept is not None and kept > task.max_examples:
@@ -183,5 +188,5 @@ def _tasks_linked_by_trainers(task: Task, others: list[Task]) -> Iterator[Task]:
 
 
 def _is_analysis(task: Task) -> bool:
-    """Return whether a task only adds up totals, as analyses and counts do, so that every member weighs 1."""
+    """Return whether a task is a statistical analysis or a count, recognised by its weight limit of 1 per member."""
     return task.max_examples == 1

@@ -127,7 +127,7 @@ class MemberCalls(ContractCalls):
         )
 
     def suspend(self) -> Participant:
-        """Suspend the caller's own organisation."""
+        """Suspend the caller's organisation as a participant, e.g. after it lost a key. `reinstate` undoes this."""
         return self._write(Participant, "participants:Suspend")
 
     def reinstate(self) -> Participant:
@@ -153,8 +153,8 @@ class MemberCalls(ContractCalls):
 
         Args:
             purpose: the purpose of the data use, which tasks refer to.
-            number: one above the newest declaration for this purpose, from 1.
-            digest: SHA-256 of the data, or of what its owner can later show for it.
+            number: the declaration's sequence number for this purpose: 1 for the first, then one more each time.
+            digest: SHA-256 of the data, or of other evidence that the organisation can later present for the data.
             num_examples: the number of examples in the data.
             last_round: the last round of any task that may use the data; None for no limit.
         """
@@ -172,11 +172,11 @@ class MemberCalls(ContractCalls):
         return self._write(Budget, "privacy:Declare", {"purpose": purpose, "epsilon": epsilon, "delta": delta})
 
     def pay_again(self, task: str, number: int) -> Charge:
-        """Charge the caller's privacy budget a second time for a round, because it lost its first noisy update."""
+        """Charge the caller's privacy budget again for a round, because it lost its noisy update and must retrain."""
         return self._write(Charge, "privacy:PayAgain", task, number)
 
     def recall_spent(self, purpose: str, spent: Sequence[int]) -> Budget:
-        """Raise the spent amount of the caller's privacy budget, after the ledger was restored from a backup.
+        """Increase the recorded spending of the caller's privacy budget, to restore charges that a backup lacked.
 
         Args:
             purpose: the budget's purpose.
@@ -211,5 +211,8 @@ class MemberCalls(ContractCalls):
 
 
 def _parse_budget(value: Mapping[str, Any]) -> Budget:
-    """Parse the privacy budget record in a query's response. The record computes the spent epsilon itself."""
+    """Parse the `Budget` record from a privacy budget query's response, ignoring the response's other fields.
+
+    The spent epsilon need not be read, because `Budget` computes it.
+    """
     return Budget.from_json(value["budget"])

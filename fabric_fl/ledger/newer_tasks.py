@@ -26,7 +26,7 @@ class NewerTask(Task):
 
 
 def read_listed(value: Any) -> Task:
-    """Read a task's JSON, as a `NewerTask` if it has fields that this version does not know."""
+    """Parse a task's JSON leniently: return a `NewerTask` if it has fields that the installed fabric-fl lacks."""
     try:
         return Task.from_json(value)
     except FLError:
@@ -50,7 +50,7 @@ def read_task(value: Any) -> Task:
 
 
 def objection_to(spec: Mapping[str, Any]) -> str:
-    """Return why this version's contract would reject a task specification, or "" if it would accept it."""
+    """Return why the contract in the installed fabric-fl would reject a task specification; "" if it is valid."""
     try:
         specification("task", canonical.encode(dict(spec)).decode())
     except FLError as error:
@@ -80,7 +80,10 @@ def require_understood(task: Task, consequence: str) -> None:
 
 
 def known_part(kind: type[Value], value: Mapping[str, Any], unknown: list[str], path: str = "") -> dict[str, Any]:
-    """Return a record's JSON without the fields that its class lacks, and add their names to `unknown`."""
+    """Return a ledger record's JSON without the fields that the class `kind` does not define, even nested ones.
+
+    The names of the dropped fields are appended to the list `unknown`.
+    """
     names = {"schema", *(field.name for field in fields(kind))}  # type: ignore[arg-type]
     unknown += [path + name for name in value if name not in names]
     return {

@@ -80,7 +80,10 @@ class Action:
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
-        """Parse one due contract call from the contract's JSON, collecting its further arguments in `about`."""
+        """Parse the JSON of a contract call that an organisation is expected to make next.
+
+        Fields other than the function, its timing, task, round, kind and attempt are collected in `about`.
+        """
         fields = dict(value)
         own = {name: fields.pop(name, None) for name in ("task", "round", "kind", "attempt")}
         return cls(function=fields.pop("function"), when=fields.pop("when"), about=fields, **own)
@@ -143,7 +146,10 @@ class TaskStatus(Answer):
 
     @property
     def stuck(self) -> bool:
-        """Whether the round is sealed and no result can reach the quorum any more in this attempt."""
+        """Whether the round accepts no more updates, and its validators can no longer reach a quorum on one result.
+
+        This refers to the current attempt at aggregating the round only.
+        """
         if self.round.status not in (SEALED, DISPUTED):
             return False
         silence_counts = len(self.votes.get(CLOSE, {}).get(self.round.attempt, ())) >= self.round.q
@@ -168,9 +174,9 @@ class TaskStatus(Answer):
         return {"attestations:Submit": round_.q - len(current_attestations(round_, self.attestations))}
 
     def with_all_submitted(self, organisation: str) -> Self:
-        """Predict the status that the ledger would return to this organisation once all trainers have submitted.
+        """Predict a task's status for an organisation once all selected trainers have submitted their commitments.
 
-        `actions` then holds only the trainer's action.
+        The predicted `actions` hold only the call that reveals the organisation's update, if it is a selected trainer.
         """
         round_ = self.round.effective(self.round.selected)
         reveals = organisation in round_.selected

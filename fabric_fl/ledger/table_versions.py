@@ -32,15 +32,19 @@ class TableVersions:
 
     @classmethod
     def of(cls, records: Iterable[Masking]) -> TableVersions:
-        """Collect the version of the data table with which each member joined each masked task."""
+        """Build the mapping from (task, member) to the version number of the data table used, from join records."""
         return cls({(record.task, record.participant): record.number for record in records})
 
     def without(self, task: str) -> TableVersions:
-        """Return a copy that omits the data table versions with which members joined one task."""
+        """Return a copy that forgets which versions of their data tables the members use in the task with this ID."""
         return TableVersions({key: number for key, number in self.numbers.items() if key[0] != task})
 
     def remaining_exposures(self, cases: Iterable[ExposedUpdate], tasks: Sequence[Task]) -> tuple[ExposedUpdate, ...]:
-        """Return the exposed updates that can still be derived if each version of a member's table is separate data."""
+        """Filter the updates that a differencing attack seemed to expose, keeping those that it can really derive.
+
+        Members number the versions of their data tables. Sums over different versions cover different people, so a
+        member's totals do not cancel when such sums are subtracted.
+        """
         sums = self._tables_in_each_sum(tasks)
         several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})
         left = []
@@ -79,7 +83,10 @@ class TableVersions:
 
 
 def _can_isolate_member(sums: Sequence[frozenset[_Table]], member: str, known: Collection[str | None]) -> bool:
-    """Return whether a linear combination of masked sums isolates a member's data, given that of `known` members."""
+    """Return whether the members in `known`, colluding, can compute `member`'s data from secure aggregation sums.
+
+    They can if a linear combination of the sums includes that member's data and no data other than their own.
+    """
     tables = sorted(frozenset[_Table]().union(*sums))
     others = [table for table in tables if table[0] != member and table[0] not in known]
     own = [table for table in tables if table[0] == member]

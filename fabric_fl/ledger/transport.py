@@ -133,9 +133,9 @@ class ContractCalls:
                 return answer
 
     def _note_answer(self) -> None:
-        """Record that the contract has responded, and that an outage has ended if the response took long.
+        """Record that the contract has responded. After a long wait, also set `outage_ended` to the current time.
 
-        The delay is what shows an outage, because retries hide the errors themselves.
+        An outage is detected by the length of the wait, because retries hide the errors themselves.
         """
         since, now = self._unanswered_since, time.monotonic()
         self.has_answered, self._unanswered_since = True, None

@@ -117,7 +117,10 @@ def waits(status: TaskStatus) -> tuple[Wait, ...]:
 
 
 def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:
-    """Return the departed organisations without which a task can never continue; None if it can, or is ending."""
+    """Return a `Stopped` if a task can never continue because validators or trainers that it needs have left.
+
+    The `Stopped` names these organisations. The result is None if the task can continue, or is ending anyway.
+    """
     if status.finished or status.ending:
         return None
     task, round_, left = status.task, status.round, who_left(ledger)
@@ -133,13 +136,16 @@ def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:
 
 
 def waits_or_stop(ledger: FLLedger, status: TaskStatus) -> tuple[Wait, ...]:
-    """Return why a task has stopped, or else what its round waits for."""
+    """Return what holds a task up: the departed organisations that it cannot do without, or else its pending step.
+
+    The tuple has one `Stopped` or `Wait`, and is empty if the task is not waiting for any organisation.
+    """
     stop = stopped(ledger, status)
     return waits(status) if stop is None else (stop,)
 
 
 def who_left(ledger: FLLedger) -> frozenset[str]:
-    """Return the organisations that have left for good: by withdrawing, or dismissed by a majority."""
+    """Return the MSP IDs of the organisations that have withdrawn permanently or been dismissed by a majority."""
     dismissed = {motion.subject for motion in ledger.records(Motion) if motion.kind == DISMISS and motion.carried}
     return frozenset(
         participant.msp_id
@@ -149,7 +155,10 @@ def who_left(ledger: FLLedger) -> frozenset[str]:
 
 
 def missing(status: TaskStatus) -> tuple[str, ...]:
-    """Return the trainers that have not joined a task or, if it needs no joining, not submitted in this round."""
+    """Return the trainers that have not joined the task yet, if it requires joining or has finished.
+
+    For any other task, return the current round's selected trainers that have not submitted an update.
+    """
     if status.finished or status.task.joined:
         return status.absent
     return tuple(trainer for trainer in status.round.selected if trainer not in status.submitted)

@@ -126,6 +126,7 @@ class Wallet:
 
 
 def _require_integer_token_amount(tokens: object) -> None:
+    """Raise `LedgerRefused` unless an amount of tokens is an integer."""
     if not isinstance(tokens, Integral):
         message = f"{tokens!r} is not a whole number of tokens"
         raise LedgerRefused("FL-ARGUMENT-INVALID", message, remedy="Give an integer: tokens cannot be divided.")

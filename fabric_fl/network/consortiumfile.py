@@ -54,6 +54,7 @@ def read_consortium(text: str) -> Consortium:
 
 
 def _parse_consortium(document: Field) -> Consortium:
+    """Build a `Consortium` from the YAML document of consortium.yaml, validating all of its fields."""
     fields = document.mapping(
         ("schema", "channel", "organisations"), ("orderers", "chaincode", "endorsement", "batch", "fabric")
     )
@@ -111,6 +112,7 @@ class _Addresses:
 
 
 def _parse_organisations(entries: Field, addresses: _Addresses) -> tuple[Organisation, ...]:
+    """Parse and validate consortium.yaml's `organisations`, rejecting reserved or duplicate names and MSP IDs."""
     organisations: list[Organisation] = []
     for entry in entries.sequence():
         fields = entry.mapping(("name", "msp_id", "peers", "ca", "chaincode"), ("orderers", "blobs"))
@@ -139,11 +141,13 @@ def _parse_organisations(entries: Field, addresses: _Addresses) -> tuple[Organis
 
 
 def _parse_endorsement_policy(entry: Field) -> str:
+    """Validate consortium.yaml's `endorsement` field: "majority", "all", "any" or a signature policy's outer form."""
     meaning = "majority, all, any or a signature policy such as AND('Org1MSP.peer', 'Org2MSP.peer')"
     return entry.string(rf"{'|'.join(_IMPLICIT)}|(AND|OR|OutOf)\(.{{1,4096}}\)", meaning)
 
 
 def _parse_block_batch_settings(entry: Field) -> Batch:
+    """Parse and validate consortium.yaml's `batch` field: the size and time limits at which orderers cut a block."""
     limits = {
         "max_messages": (1, 100_000),
         "max_bytes": (1024, _MAX_BYTES),
@@ -159,6 +163,7 @@ def _parse_block_batch_settings(entry: Field) -> Batch:
 
 
 def _parse_fabric_versions(entry: Field) -> Versions:
+    """Parse consortium.yaml's `fabric` field, the releases of Fabric and Fabric CA; reject Fabric older than 2.5."""
     fields = entry.mapping(("version", "ca"))
     versions = Versions(
         version=fields["version"].string(_VERSION, "a release of Fabric such as 3.1.5"),

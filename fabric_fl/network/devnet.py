@@ -79,7 +79,7 @@ class DevnetEngine:
     def bring_up(
         self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
     ) -> None:
-        """Start the wanted programs under the supervisor; devnet needs no further set-up."""
+        """Start the processes in `wanted` under the supervisor. Devnet, the embedded ledger, needs no other set-up."""
         supervisor.run(wanted)
 
 
@@ -110,7 +110,7 @@ def _contract_definition(plan: Plan, known: Mapping[str, Definition]) -> Definit
 
 
 def _previous_definitions(plan: Plan, home: Home) -> dict[str, Definition]:
-    """Return the chaincode definitions of the previous start, by name."""
+    """Return the chaincode definitions, by name, that devnet.json recorded when devnet last started; {} if none."""
     if not (plan.memory or (home.root / _STATE).exists()):
         return {}
     try:

@@ -192,7 +192,7 @@ def status(home: str | Path = ".network") -> NetworkStatus:
 
 
 def restart(name: str, home: str | Path = ".network") -> None:
-    """End one program of the network and start it again.
+    """Restart one of the network's processes, such as a peer or an orderer, by its name.
 
     Raises:
         NoNetworkError: There is no such network or program.

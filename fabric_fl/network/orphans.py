@@ -23,7 +23,7 @@ def mark(home: Home) -> dict[str, str]:
 
 
 def find(home: Home) -> list[int]:
-    """Return the ids of this user's processes that belong to the network."""
+    """Return the IDs of this user's running processes that the network in `home` started, including orphans."""
     return find_marked(_VARIABLE, str(home.root))
 
 

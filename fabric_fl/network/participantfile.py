@@ -85,7 +85,7 @@ def with_stores(text: str, missing: Mapping[str, str]) -> str:
 
 
 def _value_spans(text: str) -> dict[str, tuple[int, int]]:
-    """Return where the value of each member of a JSON object begins and ends."""
+    """Return the start and end offsets, in a JSON object's text, of the value of each top-level key."""
     decoder, places = json.JSONDecoder(), {}
     position = _skip_separators(text, text.index("{") + 1)
     while text[position] != "}":

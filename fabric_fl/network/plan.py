@@ -127,7 +127,7 @@ def _can_become(known: Plan, requested: Plan) -> bool:
 
 
 def _with_added_peers(organisation: Organisation, peers: tuple[Address, ...]) -> Organisation:
-    """Return an organisation with its peers kept, and the additional ones from a longer list appended."""
+    """Return a copy of an organisation with more peers: its existing ones, then the surplus entries of `peers`."""
     return dataclasses.replace(organisation, peers=organisation.peers + peers[len(organisation.peers) :])
 
 

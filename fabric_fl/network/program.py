@@ -64,10 +64,10 @@ class ProcessStatus:
 
 
 def program_environment(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment without the variables by which Fabric's programs and chaincodes are configured.
+    """Return a copy of the environment without Fabric's configuration and proxy variables, for starting nodes.
 
-    Somebody who has read `.network/org1/env` into a shell and then starts a network must not configure all its nodes.
-    Nor do they get a proxy: the channel's nodes reach each other directly.
+    Otherwise, client settings that a user has sourced from `.network/org1/env` would apply to every node. Proxy
+    settings are dropped because the channel's nodes reach each other directly.
     """
     return {
         name: value

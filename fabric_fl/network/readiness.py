@@ -90,7 +90,9 @@ def wait_until_ready(
     startup_error: Callable[[], str],
     notify: Callable[[str], None] = lambda _: None,
 ) -> None:
-    """Wait until all members, except those yet to upgrade, endorse a test proposal through each local gateway.
+    """Wait until the channel's members endorse a test proposal through each gateway on this machine.
+
+    Members that have not approved an upgrade of the contract yet are not asked.
 
     Args:
         home: The network's directory.

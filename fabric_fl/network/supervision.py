@@ -144,6 +144,7 @@ class Supervisor:
             raise NetworkError(f"supervisord did not start; {log} says why")
 
     def _last_log_line(self, name: str) -> str:
+        """Return the last line of a process's log file for an error message, or "it printed nothing"."""
         try:
             lines = (self._home.logs / f"{name}.log").read_text(errors="replace").strip().splitlines()
         except OSError:
@@ -161,6 +162,7 @@ class Supervisor:
                 rpc.addProcessGroup(group)
 
     def _start_stopped_programs(self) -> None:
+        """Ask supervisord to start each program that is stopped, has exited or failed to start, without waiting."""
         idle = [process.name for process in self.processes() if process.state in ("STOPPED", "EXITED", "FATAL")]
         with self._rpc() as rpc:
             for name in idle:

@@ -38,10 +38,10 @@ def followed_ledger(
     The client is not thread-safe.
 
     Args:
-        network: The channel.
+        network: The gateway's connection to the channel.
         chaincode: The contract's name.
-        caller: The organisation, whose actions a status lists.
-        mirror: The copy, which continues from its last block.
+        caller: The identity for which status queries are answered; a status lists that organisation's due calls.
+        mirror: The local SQLite copy of the ledger. Copying resumes after its last block.
         signed: Function from a transaction ID to its signer and arguments; see `FLLedger`.
     """
     contract = _FollowedContract(network, chaincode, caller, mirror)
@@ -80,7 +80,11 @@ class _FollowedContract:
         self._heard = height
 
     def submit(self, name: str, /, *args: str) -> bytes:
-        """Submit a contract call to the peer. After a gateway error, the next status query rechecks the height."""
+        """Submit a contract transaction to the peer, and return its result.
+
+        After a gateway error, the next task status query asks the peer for the ledger's height before it trusts the
+        local ledger copy.
+        """
         try:
             return self._peer.submit(name, *args)
         except GatewayError:
@@ -88,7 +92,10 @@ class _FollowedContract:
             raise
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
-        """Answer a task status query from the local ledger copy if it is current. The peer answers all others."""
+        """Run a contract query: on the local ledger copy if it asks for a task's status, and otherwise on the peer.
+
+        The peer also answers a status query if the copy is out of date or the query fails there.
+        """
         if name == _STATUS:
             # A rejection can come from records of a newer contract, which the peer's own contract can read.
             with suppress(FLError, GatewayError, sqlite3.Error):

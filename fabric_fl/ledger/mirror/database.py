@@ -131,7 +131,10 @@ class Mirror:
 
     @contextlib.contextmanager
     def kept_open(self) -> Iterator[None]:
-        """Hold a connection open, so that SQLite does not checkpoint and remove its log after each block."""
+        """Context manager that keeps an idle connection to the SQLite ledger copy open, to make writes faster.
+
+        Without it, SQLite would checkpoint and remove its write-ahead log after each block.
+        """
         connection = sqlite3.connect(self.path, isolation_level=None)
         try:
             connection.execute("SELECT count(*) FROM meta").fetchone()  # opens the log
@@ -185,6 +188,7 @@ class ForeignBlock(ValueError):  # noqa: N818 -- what it is
 
 
 def _drop_and_recreate_tables(connection: sqlite3.Connection) -> None:
+    """Drop all tables of the SQLite ledger copy, and create empty ones with the current schema."""
     tables = connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
     for (name,) in tables:
         connection.execute(f'DROP TABLE "{name}"')
@@ -214,7 +218,10 @@ def _store_call_and_writes(connection: sqlite3.Connection, block: int, position:
 
 
 def _index_metrics(connection: sqlite3.Connection, record: dict[str, Any]) -> None:
-    """Copy a record's metrics into an index. Without it, a long task's curves would take seconds to read."""
+    """Copy the evaluation metrics in a ledger record to the SQLite table `metric`, one row for each metric.
+
+    Without that table, the learning curves of a long task would take seconds to read.
+    """
     msp_id = record.get("organisation", MEDIAN)
     connection.executemany(
         "INSERT OR REPLACE INTO metric VALUES (?, ?, ?, ?, ?)",

@@ -90,7 +90,10 @@ class Follower:
         self._watcher.start()
 
     def renew(self) -> None:
-        """Restart the block stream from the mirror's current height, for example after its file was deleted."""
+        """Close the stream of blocks, so that the background thread reopens it at the local ledger copy's height.
+
+        This is needed, for example, after the copy's database file was deleted.
+        """
         blocks = self._blocks
         if blocks is not None:
             blocks.close()
@@ -166,7 +169,10 @@ class Follower:
                 raise ForeignBlock("the channel has another first block")
 
     def _update_progress(self, **changes: Any) -> None:
-        """Update the copy's height, lag or current problem in `following`, and notify the listener of any change."""
+        """Apply changes to `following`, the ledger copy's progress report, and notify the listener if it differs.
+
+        The report has the copy's block height, how far it lags behind the peer, and any current error.
+        """
         now = replace(self.following, **({"remedy": ""} | changes))
         if now.problem != self.following.problem:
             now = replace(now, since=time.time())

@@ -15,7 +15,7 @@ R = TypeVar("R", bound=Record)
 
 
 def typed(kind: type[R], value: dict[str, Any]) -> R:
-    """Return a record from its JSON, without the fields that only a newer contract knows."""
+    """Build a ledger record of class `kind` from parsed JSON, dropping fields that a newer contract has added."""
     try:
         return kind.from_json(value)
     except FLError:
@@ -23,7 +23,7 @@ def typed(kind: type[R], value: dict[str, Any]) -> R:
 
 
 def decoded(kind: type[R], value: bytes) -> R:
-    """Return a record from its bytes, without the fields that only a newer contract knows."""
+    """Decode a ledger record of class `kind` from JSON bytes, dropping fields that a newer contract has added."""
     read = cast("Callable[[type[R], bytes], R]", _decode_cached)  # the cache hides that the record is of this kind
     return read(kind, value)
 

@@ -30,7 +30,10 @@ def score_board(state: State, task: str) -> ScoreBoard:
 
 @lru_cache(_TASKS)
 def _cache_of(_task: str) -> dict[str, tuple[bytes, Any]]:
-    """Return a task's cache of decoded ledger records, which maps each key to its last bytes and their record."""
+    """Return the dictionary that caches a task's ledger records, as key -> (raw bytes, decoded record).
+
+    `lru_cache` returns the same dictionary for the same task, and the caller fills it.
+    """
     return {}
 
 

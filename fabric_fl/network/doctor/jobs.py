@@ -38,8 +38,8 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
     """Yield findings about one organisation's running tasks: training jobs that stopped, and tasks that are stuck.
 
     Args:
-        ledger: The contract.
-        msp_id: The organisation.
+        ledger: The organisation's ledger client.
+        msp_id: The organisation's MSP ID.
         folder: The organisation's folder, for `--profile`.
         private: The organisation's private folder. A job that has never run from this folder is not reported.
     """

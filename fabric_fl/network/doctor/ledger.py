@@ -69,7 +69,7 @@ def check_endorsement(
     others: Sequence[Organisation] = (),
     answering: Collection[str] = (),
 ) -> list[Finding]:
-    """Return a finding for each gateway peer through which a test transaction lacked an endorsement.
+    """Return a finding for each organisation through whose gateway not every member endorsed a test proposal.
 
     Args:
         problems: Error message by organisation; "" if its gateway works.

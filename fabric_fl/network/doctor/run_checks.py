@@ -91,7 +91,7 @@ def _check_disks(place: Home, plan: Plan) -> list[Finding]:
 
 
 def _check_stores(place: Home, plan: Plan) -> list[Finding]:
-    """Find members whose blobs cannot be read from here."""
+    """Return a finding for each member's blob store that is not configured on this machine or does not respond."""
     participants = _local_participant_files(place, plan)
     members = [organisation.msp_id for organisation in plan.consortium.organisations]
     return [

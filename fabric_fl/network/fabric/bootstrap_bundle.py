@@ -117,11 +117,15 @@ def _has_certificates(authority: Authority, topology: Topology, layout: Layout) 
 
 
 def _orderer_tls_certificate_path(orderer: str, layout: Layout) -> Path:
+    """Return the path of an orderer's TLS server certificate."""
     return layout.node(orderer) / "tls" / "server.crt"
 
 
 def part_of(authority: Authority, topology: Topology, layout: Layout) -> dict[str, Any]:
-    """Return an organisation's entry in a bootstrap bundle: its root and orderer TLS certificates, never a key."""
+    """Return an organisation's entry in the bundle of public certificates that is sent to other members' machines.
+
+    The entry has the organisation's name, MSP ID, root certificate and orderers' TLS certificates, and never a key.
+    """
     orderers = topology.orderers_of(authority.organisation)
     return {
         "organisation": authority.organisation,
@@ -209,6 +213,7 @@ def store_certificates(part: Mapping[str, Any], topology: Topology, layout: Layo
 
 
 def _parse_pem_certificate(text: str, description: str) -> x509.Certificate:
+    """Parse a PEM certificate; if it is invalid, raise an `ExchangeError` that calls it `description`."""
     try:
         return x509.load_pem_x509_certificate(text.encode())
     except ValueError as error:
@@ -216,6 +221,7 @@ def _parse_pem_certificate(text: str, description: str) -> x509.Certificate:
 
 
 def _check_certificate_not_expired(certificate: x509.Certificate, description: str) -> None:
+    """Raise `ExchangeError` if a certificate has expired. `description` names the certificate in the message."""
     if certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
         raise ExchangeError(f"{description} expired on {certificate.not_valid_after_utc:%Y-%m-%d}")
 

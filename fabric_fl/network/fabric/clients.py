@@ -17,7 +17,10 @@ from hlf.clientfiles import Authority, Member, Server, extend_path, write_client
 
 
 def write_folders(consortium: Consortium, topology: Topology, home: Home, own: Sequence[str]) -> None:
-    """Write `.network/<organisation>` for each of `own`. Each folder holds only its own CA registrar's secret."""
+    """Write the client connection files into the profile folder of each organisation that is named in `own`.
+
+    The folder is `.network/<organisation>`. It gets the CA registrar's secret of that organisation only.
+    """
     layout = Layout.of(home)
     names = [organisation.name for organisation in consortium.organisations]
     for name in own:

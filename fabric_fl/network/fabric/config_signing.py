@@ -171,7 +171,10 @@ def _verified_signature(text: str, change: bytes) -> configtx_pb2.ConfigSignatur
 
 
 def part_of_newcomer(newcomer: Organisation, root: str) -> dict[str, Any]:
-    """Return a newcomer's bootstrap bundle entry: its name, MSP ID and root certificate, with no orderers."""
+    """Return a joining organisation's name, MSP ID and root certificate in the format of `store_certificates`.
+
+    The entry lists no orderers.
+    """
     return {"organisation": newcomer.name, "msp_id": newcomer.msp_id, "root": root, "orderers": {}}
 
 

@@ -45,7 +45,7 @@ def config_of(block: bytes) -> configtx_pb2.Config:
 
 
 def with_change(config: configtx_pb2.Config, change: Change) -> configtx_pb2.Config:
-    """Return a copy of a configuration with a change applied."""
+    """Return a copy of a Fabric channel configuration, edited by the function `change`."""
     copy = configtx_pb2.Config()
     copy.CopyFrom(config)
     change(copy)
@@ -167,7 +167,7 @@ def difference(channel: str, before: configtx_pb2.Config, after: configtx_pb2.Co
 
 
 def update(channel: str, before: configtx_pb2.Config, after: configtx_pb2.Config) -> bytes:
-    """Return an unsigned transaction that turns a channel's configuration into another.
+    """Return the unsigned transaction that changes a channel's configuration from `before` to `after`.
 
     Raises:
         NetworkError: There is nothing to change.
@@ -176,7 +176,10 @@ def update(channel: str, before: configtx_pb2.Config, after: configtx_pb2.Config
 
 
 def transaction(channel: str, signed: configtx_pb2.ConfigUpdateEnvelope) -> bytes:
-    """Wrap a configuration update in the envelope that `peer channel signconfigtx` and `update` read."""
+    """Wrap a channel configuration update in the transaction envelope that Fabric's `peer` program reads.
+
+    `peer channel signconfigtx` and `peer channel update` take the result as their input file.
+    """
     header = common_pb2.ChannelHeader(type=common_pb2.CONFIG_UPDATE, channel_id=channel)
     payload = common_pb2.Payload(
         header=common_pb2.Header(channel_header=header.SerializeToString()),

@@ -13,7 +13,7 @@ _DIAL_TIMEOUT = "5s"
 
 
 def write_trusted(name: str, organisation: Organisation, layout: Layout) -> None:
-    """Write the connection file for an organisation's own contract process, with mutual TLS."""
+    """Write the file with which an organisation's peers reach its fabric-fl chaincode process over mutual TLS."""
     client = layout.chaincode(organisation.name) / "client"
     _write_connection_file(
         _connection_file_path(name, organisation.name, layout),

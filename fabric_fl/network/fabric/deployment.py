@@ -96,6 +96,7 @@ class Deployment:
         retry_until(install, self.deadline, self.startup_error)
 
     def _installed_package_ids(self, peer: Peer) -> set[str]:
+        """Return the IDs of the chaincode packages that are installed on a peer."""
         answer = json.loads(self._run_peer_as_admin(peer, "lifecycle", "chaincode", "queryinstalled", "-O", "json"))
         return {chaincode["package_id"] for chaincode in answer.get("installed_chaincodes", ())}
 
@@ -234,9 +235,11 @@ class Deployment:
         return orderer_arguments(orderer, self.topology, Layout.of(self.home))
 
     def _root_certificate_path(self, organisation: str) -> Path:
+        """Return the path of the root certificate of an organisation's CA."""
         return Layout.of(self.home).ca_certificate(self.topology.authority(organisation).name)
 
     def _run_peer_as_admin(self, peer: Peer, *arguments: str | Path) -> str:
+        """Run Fabric's `peer` program as the administrator of a peer's organisation, and return its output."""
         return self.tools.run("peer", *arguments, environment=admin_environment(self.home, peer))
 
 

@@ -101,10 +101,12 @@ class FabricEngine:
     def bring_up(
         self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
     ) -> None:
-        """Start `wanted`: first the CAs if certificates are missing, then the nodes, channel and chaincode.
+        """Start the Fabric processes in `wanted`, join the nodes to the channel, and deploy the chaincodes.
+
+        The CAs are started first if certificates are missing.
 
         Raises:
-            OthersAwaitedError: Other organisations' bundles have not been imported yet.
+            OthersAwaitedError: Other organisations' certificate bundles have not been imported yet.
             NotReadyError: A step did not succeed in time.
         """
         layout, topology = Layout.of(home), load_topology(plan.consortium, Layout.of(home))

@@ -28,7 +28,7 @@ def write_genesis(tools: Tools, consortium: Consortium, topology: Topology, layo
 
 
 def make_genesis(tools: Tools, consortium: Consortium, topology: Topology, layout: Layout, path: Path) -> None:
-    """Have configtxgen write a genesis block."""
+    """Write configtx.yaml, and run Fabric's `configtxgen` to create the channel's genesis block at `path`."""
     make_private(layout.configtx)
     text = render(consortium, topology, layout, consortium.fabric.minor if consortium.fabric else tools.version()[:2])
     (layout.configtx / "configtx.yaml").write_text(text)
@@ -177,8 +177,10 @@ def _meta_policies() -> dict[str, dict[str, str]]:
 
 
 def _implicit_meta_policy(rule: str) -> dict[str, str]:
+    """Return a configtx.yaml policy of type ImplicitMeta with a rule such as "MAJORITY Admins"."""
     return {"Type": "ImplicitMeta", "Rule": rule}
 
 
 def _signature_policy(rule: str) -> dict[str, str]:
+    """Return a configtx.yaml policy of type Signature with this rule."""
     return {"Type": "Signature", "Rule": rule}

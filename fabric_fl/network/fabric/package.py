@@ -62,7 +62,7 @@ def package(name: str, source: str | None = None, connection: Mapping[str, objec
 
 
 def rules_digest() -> str:
-    """Return the digest of the contract's own source, as it is installed here."""
+    """Return the SHA-256 of the installed Python source of the contract and of the chaincode library that runs it."""
     digest = hashlib.sha256()
     for module in _RULES:
         spec = importlib.util.find_spec(module)
@@ -93,6 +93,7 @@ def write_for_peers(folder: Path) -> str:
 
 
 def _sorted_json_bytes(value: Mapping[str, object]) -> bytes:
+    """Serialise a mapping as JSON bytes with sorted keys, so that a chaincode package is reproducible."""
     return json.dumps(value, sort_keys=True).encode()
 
 

@@ -159,7 +159,10 @@ class _Renewer:
         return x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc > self._until
 
     def _restart_nodes(self) -> None:
-        """Restart each node that started before its certificate was written, even by an interrupted renewal."""
+        """Restart each local orderer, chaincode process and peer that still runs with an old certificate.
+
+        A process's start time is compared with its certificate files, so an interrupted renewal is completed too.
+        """
         network, layout = self._network, self._layout
         plan = network.plan
         admission = ChannelJoiner(

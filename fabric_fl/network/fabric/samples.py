@@ -97,6 +97,11 @@ def attach(
 
 
 def _read_test_network_organisations(network: Path, out: Path) -> list[_Organisation]:
+    """Return the organisations of a fabric-samples test network, each with its future profile folder under `out`.
+
+    Raises:
+        NoNetworkError: The test network has not been started, or was started without Fabric CAs.
+    """
     profiles = sorted(network.glob("organizations/peerOrganizations/*/connection-*.json"))
     if not profiles or not (network / _ORDERER_ROOT).is_file():
         raise NoNetworkError(f"{network} is not the folder of a test network that has been started", remedy=_START)

@@ -149,7 +149,10 @@ class Topology:
 
 
 def local_ports(consortium: Consortium) -> list[str]:
-    """Return the names of the loopback listeners, whose ports consortium.yaml does not specify."""
+    """Return the names of the nodes' loopback-only endpoints, such as "ca-org1 operations", that need a port.
+
+    consortium.yaml does not specify these ports, so they are chosen automatically.
+    """
     names = ["orderer-ca", "orderer-ca operations"] if consortium.orderers else []
     for index in range(len(consortium.orderers)):
         names += [f"orderer{index + 1} {end}" for end in _LOCAL_ENDPOINTS]
@@ -189,5 +192,5 @@ def listen_host(address: Address) -> str:
 
 
 def names_of(address: Address) -> tuple[str, ...]:
-    """Return the names that a server's TLS certificate must carry."""
+    """Return the subject alternative names for a node's TLS certificate: its host, localhost and the loopback IP."""
     return tuple(dict.fromkeys((address.host, *_LOCAL)))

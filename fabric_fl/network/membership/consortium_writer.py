@@ -15,10 +15,10 @@ from fabric_fl.network.errors import ConsortiumError
 
 
 def with_member(text: str, organisation: Organisation) -> str:
-    """Return the text of a consortium.yaml with one more organisation; people's comments stay.
+    """Return the text of a consortium.yaml with an organisation added, keeping comments if the layout allows it.
 
     Raises:
-        ConsortiumError: The text is not valid, or the organisation does not fit in.
+        ConsortiumError: The text is not valid, or would not be with the organisation, e.g. because its name is taken.
     """
     before = read_consortium(text)
     wanted = dataclasses.replace(before, organisations=(*before.organisations, organisation))
@@ -66,7 +66,10 @@ def render_consortium(consortium: Consortium) -> str:
 
 
 def _text_or_regenerated(text: str, wanted: Consortium) -> str:
-    """Return `text` if it parses to `wanted`; otherwise, as with unusual formatting, a newly generated text."""
+    """Return the edited text of a consortium.yaml if it describes `wanted`; otherwise generate the text afresh.
+
+    Editing lines in place keeps comments, but can go wrong in a file with unusual formatting.
+    """
     try:
         if read_consortium(text) == wanted:
             return text
@@ -90,7 +93,10 @@ def _entry_positions(text: str) -> list[tuple[int, int, int]]:
 
 
 def _last_lines(node: Any) -> Iterator[int]:
-    """Yield the last line number of each value in a YAML node; a block's own end would include later comments."""
+    """Yield the line number at which each scalar or inline collection within a YAML node ends.
+
+    The end mark of an indented mapping or list is not used, because it would include the comments that follow.
+    """
     if isinstance(node, yaml.ScalarNode) or node.flow_style:
         yield node.end_mark.line
     elif isinstance(node, yaml.MappingNode):
@@ -102,6 +108,7 @@ def _last_lines(node: Any) -> Iterator[int]:
 
 
 def _organisation_yaml_lines(organisation: Organisation, indent: int) -> list[str]:
+    """Return the lines of an organisation's entry in consortium.yaml, as a list item indented by `indent` spaces."""
     fields = {
         "name": _scalar(organisation.name),
         "msp_id": _scalar(organisation.msp_id),
@@ -116,6 +123,7 @@ def _organisation_yaml_lines(organisation: Organisation, indent: int) -> list[st
 
 
 def _yaml_flow_list(values: tuple[Any, ...]) -> str:
+    """Format values as a one-line YAML list of strings, such as `[a, b]`."""
     return f"[{', '.join(_scalar(str(value)) for value in values)}]"
 
 

@@ -167,7 +167,7 @@ class Request:
 
     @cached_property
     def words(self) -> tuple[str, ...]:
-        """Six words derived from the request, which newcomer and member compare by phone."""
+        """A six-word fingerprint of the join request. Newcomer and member compare it by phone to rule out a forgery."""
         return six_words(self.text)
 
     @classmethod
@@ -206,7 +206,10 @@ def may_be_sent_to(page: str, engine: str) -> bool:
 
 
 def six_words(text: str) -> tuple[str, ...]:
-    """Return six words from the BIP-39 list of 2,048 that fingerprint a text, derived with scrypt."""
+    """Return a six-word fingerprint of a text, for two people to compare aloud.
+
+    The text's scrypt hash selects the words from the BIP-39 list of 2,048 English words.
+    """
     from mnemonic import Mnemonic
 
     digest = hashlib.scrypt(
@@ -248,11 +251,13 @@ def _parse_invitation_or_request(content: bytes, kind: str) -> dict[str, Any]:
 
 
 def _require_string(value: Any) -> str:
+    """Return a JSON value unchanged if it is a string; otherwise raise `TypeError`."""
     if not isinstance(value, str):
         raise TypeError(value)
     return value
 
 
 def _parse_host_and_port(text: Any) -> Address:
+    """Parse a "host:port" string from an invitation or a join request."""
     host, _, port = _require_string(text).rpartition(":")
     return Address(host, int(port))

@@ -154,6 +154,7 @@ class Members:
         return invitation
 
     def _invitation_path(self, digest: str) -> Path:
+        """Return the path of this member's stored copy of the invitation with this digest."""
         return self._profile.folder / _INVITATIONS / f"{digest}.fl"
 
     def receive_request(self, content: str | bytes, *, by_stranger: bool = False) -> MembershipProposal:
@@ -201,7 +202,7 @@ class Members:
         return MembershipProposal(None, request, request.entry.msp_id, self._ledger.consortium().majority)
 
     def _check_join_request(self, request: Request) -> None:
-        """Reject a join request whose entry does not fit consortium.yaml, or whose MSP ID was registered before."""
+        """Reject a join request that makes consortium.yaml invalid, has a disallowed blob URL or reuses an MSP ID."""
         with_member(render_consortium(load(self._home).consortium), request.entry)
         address_check.newcomer_addresses(request.entry)
         if any(each.msp_id == request.entry.msp_id for each in self._ledger.participants()):
@@ -236,7 +237,7 @@ class Members:
         ]
 
     def unanswered(self, motions: Iterable[Motion] | None = None) -> list[MembershipProposal]:
-        """Return the requests that answer this member's invitations, and on which no member has voted yet.
+        """Return a proposal for each join request that this member has received and nobody has voted on yet.
 
         Args:
             motions: All motions, if the caller has a copy of the ledger.
@@ -381,7 +382,11 @@ class Members:
         return self._ledger.motion(motion.request_id)
 
     def follow(self) -> list[str]:
-        """Apply all carried motions to the local network, and return a sentence about each that still waits."""
+        """Add or remove the organisations that a majority has voted to admit or dismiss, on the channel and locally.
+
+        Returns:
+            For each change that cannot be completed yet, a sentence that says what it is waiting for.
+        """
         known = load(self._home).consortium.msp_ids
         gone = {each.msp_id for each in self._ledger.participants() if each.status != ACTIVE}
         decided = [each.motion for each in self.questions(decided=True) if each.motion and each.motion.carried]
@@ -396,7 +401,9 @@ class Members:
     def keep_following(
         self, notify: Callable[[str], None], pause_s: float, *, continue_on_error: bool = False
     ) -> Iterator[list[str]]:
-        """Keep applying carried membership motions to the local network, and yield what still waits each time.
+        """Apply majority decisions to admit or dismiss members in an endless loop; see `follow`.
+
+        After each pass, yield the messages about the changes that could not be completed yet.
 
         Args:
             notify: Receives each message about a change that is still waiting, once, when the message first appears.
@@ -462,7 +469,10 @@ class Members:
         return ""
 
     def _has_confirmed(self, motion: Motion, request: Request) -> bool:
-        """Return whether this member has accepted a newcomer's addresses, or the members already use private ones."""
+        """Return whether this member may connect to a newcomer's addresses even if they are private.
+
+        It may if it has voted for the motion or confirmed the addresses, or another member's peer has a private one.
+        """
         me, file = self._profile.msp_id, self._confirmation_path(request)
         if me in motion.votes or (file.exists() and file.read_text(encoding="utf-8") == request.text):
             return True

@@ -103,18 +103,19 @@ class Study(ABC):
 
     @property
     def secrets(self) -> int:
-        """Return how many secret random bytes an organisation needs to randomise the digits of its totals.
+        """Return how many secret random bytes an organisation needs to encode its totals for one round.
 
-        See `encoding.py`.
+        The bytes randomise the base-256 digits of each total without changing its value. Otherwise the summed
+        digits would reveal how a total is divided among the organisations; see `encoding.py`.
         """
         return (self.width - 1) * self.count
 
     def at_home(self, table: Table, chance: KeyedUniform) -> Study:
-        """Return a copy of the analysis that is bound to one organisation's table and random function.
+        """Return a copy of the analysis that can compute one organisation's totals, because it holds its table.
 
         Args:
             table: All the organisation's records, including those that will be excluded.
-            chance: The organisation's keyed random function, for rounding counts.
+            chance: The organisation's keyed pseudorandom function, with which it randomly rounds counts.
         """
         own = copy(self)
         own._table, own._chance = table, chance

@@ -309,5 +309,5 @@ class Findings:
 
     @property
     def horizon(self) -> Time | None:
-        """Return the time up to which risks are compared."""
+        """Return the follow-up time at which the groups' risks are compared; None if there is no such comparison."""
         return None if self.comparison is None else self.comparison.time

@@ -35,17 +35,18 @@ class MultiRoundStudy(Study):
     @property
     @abstractmethod
     def length(self) -> int:
-        """Return the length of the shared state, which every organisation writes identically."""
+        """Return how many numbers the shared state has, which carries the analysis's progress from round to round."""
 
     @property
     @abstractmethod
     def max_totals(self) -> int:
-        """Return the maximum number of totals in a round."""
+        """Return the most totals (sums over records) that an organisation sends in any one round of the analysis."""
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the shared state that every organisation must write after `before`, which is None in round 1.
+        """Return the shared state: the analysis's progress, which every organisation repeats identically in its update.
 
-        By default, the state is the first round's combined counts.
+        `before` is the previous round's model, and None in round 1. By default, the state is the first round's
+        combined counts.
 
         Raises:
             StudyError: The organisations wrote different states into `before` (FL-MODEL-STATE).
@@ -66,14 +67,14 @@ class MultiRoundStudy(Study):
 
     @property
     def size(self) -> int:
-        """Return the length of the model's vector, which holds the digits of the shared state and of the totals."""
+        """Return the length of the model's vector, which encodes the analysis's progress and one round's totals."""
         return _DIGITS * self.length + self.width * (self.max_totals + self.flow_count)
 
     @property
     def secrets(self) -> int:
-        """Return how many secret random bytes an organisation needs to randomise the digits of its totals.
+        """Return how many secret random bytes an organisation needs to encode its totals for one round.
 
-        See `encoding.py`.
+        The bytes randomise the base-256 digits of each total without changing its value; see `encoding.py`.
         """
         return (self.width - 1) * (self.max_totals + self.flow_count)
 
@@ -139,7 +140,10 @@ class Reader:
 
 
 def state_mismatch_error() -> StudyError:
-    """Return the error for a model into which the organisations wrote different shared states."""
+    """Return the error for a round in which the organisations sent different values of the shared state.
+
+    The shared state carries an analysis's progress from round to round, and must be identical in all updates.
+    """
     return StudyError(
         "the organisations did not write the same numbers into the model",
         code="FL-MODEL-STATE",

@@ -160,7 +160,7 @@ class Analysis(ABC):
 
     @abstractmethod
     def picture(self, report: Report) -> Picture:
-        """Return which picture shows the result best."""
+        """Return the type of chart, or a plain table, with which the report is to be shown."""
 
     @abstractmethod
     def methods(self, report: Report) -> Iterable[str]:
@@ -176,7 +176,10 @@ class Analysis(ABC):
 
     @property
     def ineligible(self) -> str:
-        """Return a clause that says which people the plan excludes because the outcome cannot occur; "" if none."""
+        """Return a clause that names the people who are excluded because they cannot have the outcome.
+
+        The analysis plan lists their levels under `impossible`. The result is "" if it lists none.
+        """
         columns = ((self.terms.schema.column(name), levels) for name, levels in self.plan.impossible.items())
         who = " or ".join(with_level(column, level) for column, levels in columns for level in levels)
         return who and f"people {who} are excluded, because {self.outcome} is impossible in them"

@@ -122,7 +122,7 @@ def read_study(kind: str, architecture: str, terms: DataSpec) -> Study:
 
 
 def _added_study(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
-    """Return a study of a kind that another package adds, with that package recorded in its options."""
+    """Create the `Study` for a plug-in's kind of analysis, and record the plug-in's package in its options."""
     added = load_plugin(kind)
     cls = None if added is None else as_study(added.target)
     if added is None or cls is None:

@@ -74,7 +74,10 @@ class Scorecard:
 
 
 def _baseline_points(feature: Feature, values: Float64) -> float:
-    """Return the points of a feature that move into the base score: a number's minimum, else the points for "no"."""
+    """Return the points that a scorecard subtracts from all of a feature's bins and adds to its base score.
+
+    For a numeric feature they are the lowest points of any bin; for an indicator, the points for "no".
+    """
     return float(values.min() if feature.is_number else values[1])
 
 

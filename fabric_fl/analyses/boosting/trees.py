@@ -64,7 +64,7 @@ class Ensemble:
     __hash__ = None  # type: ignore[assignment]
 
     def numbers(self) -> Integers:
-        """Return the trees as a flat vector."""
+        """Serialise the ensemble as one integer vector: the number of tree levels grown, splits, leaves and gains."""
         parts = [np.array([self.levels]), self.splits.reshape(-1), self.leaves.reshape(-1), self.gains]
         return np.asarray(np.concatenate(parts), np.int64)
 
@@ -141,15 +141,17 @@ class Trees(Study):
 
     @property
     def _max_nodes_per_level(self) -> int:
+        """Return the number of nodes in a tree's deepest level of splits, which is the most that any level has."""
         return 1 << (self.depth - 1)
 
     @property
     def _histogram_shape(self) -> tuple[int, int, int, int]:
+        """Return the shape of one round's histograms: nodes, features, bins, and 3 for gradient, hessian and count."""
         return self._max_nodes_per_level, len(self.features), self.bins, 3
 
     @property
     def _grown_count(self) -> int:
-        """Return how many numbers encode the ensemble: the count of levels, the splits, leaves and feature gains."""
+        """Return the length of the flat vector that stores all the trees; see `Ensemble.numbers`."""
         return 1 + self.trees * ((2 << self.depth) - 1) + len(self.features)
 
     @property
@@ -169,14 +171,15 @@ class Trees(Study):
 
     @property
     def secrets(self) -> int:
-        """Return how many secret random bytes an organisation needs to randomise the digits of its histograms.
+        """Return how many secret random bytes an organisation needs to encode its histograms and counts for one round.
 
-        See `encoding.py`.
+        The bytes randomise the base-256 digits of each total without changing its value; see `encoding.py`.
         """
         return self._own_totals_count * (self.width - 1)
 
     @cached_property
     def _empty_ensemble(self) -> Ensemble:
+        """Return the ensemble before training: arrays of zeros for all trees' splits and leaves, and for the gains."""
         splits, leaves = ((1 << self.depth) - 1, 1 << self.depth)
         return Ensemble(
             0,
@@ -309,13 +312,16 @@ class Trees(Study):
         return sums
 
     def histograms(self, grown: Ensemble, binned: Integers, outcomes: Float64, margins: Integers) -> Integers:
-        """Return an organisation's histograms of the next level, `[node, feature, bin, (g, h, n)]`.
+        """Return an organisation's gradient histograms, from which the splits of the next tree level are chosen.
+
+        The shape is `[node, feature, bin, (g, h, n)]`: summed gradients, summed hessians and number of records.
+        Small bins are merged, and an organisation with too few records gets zeros.
 
         Args:
             grown: The trees so far.
             binned: The organisation's binned records; see `binned`.
             outcomes: Outcomes: 0 and 1, or scaled numbers.
-            margins: Each record's margin from all complete trees, in steps of 2^-20.
+            margins: Each record's raw prediction from all complete trees, in multiples of 2^-20.
         """
         sums = np.zeros(self._histogram_shape, np.int64)
         if len(outcomes) < self.terms.schema.least:
@@ -352,7 +358,10 @@ class Trees(Study):
         return node
 
     def totals(self, table: Table, before: Model | None = None) -> Integers:
-        """Return an organisation's update: the trees so far, followed by its histograms of the next level."""
+        """Return an organisation's update: the trees so far, its histograms for the next tree level, and its counts.
+
+        The counts are those of available, excluded and analysed people.
+        """
         grown = self.grown(before)
         if self._own is None or self._own.table is not table:
             binned, outcomes = self.binned(table), self.answers(table)
@@ -469,7 +478,7 @@ def _gradient_hessian_count(side: Integers) -> tuple[int, int, int]:
 
 
 def trees_mismatch_error() -> StudyError:
-    """Return the error for a model into which the organisations wrote different trees."""
+    """Return the error for a round in which the organisations' updates did not all repeat the same trees."""
     return StudyError(
         "the organisations did not write the same trees",
         code="FL-MODEL-TREES",

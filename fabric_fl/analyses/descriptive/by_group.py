@@ -89,6 +89,7 @@ class Groups(MultiRoundStudy):
 
     @property
     def _min_cell_size(self) -> int:
+        """Return the minimum number of people that a table cell needs to be published, as the schema sets it."""
         return self.terms.schema.least
 
     @property
@@ -105,16 +106,19 @@ class Groups(MultiRoundStudy):
 
     @property
     def length(self) -> int:
-        """Return the length of the shared state: the phase, and the combined totals of earlier rounds."""
+        """Return how many numbers are carried between rounds: the phase, and the first two rounds' combined totals."""
         return 1 + sum(self._totals_per_round[:2])
 
     @property
     def max_totals(self) -> int:
-        """Return the maximum number of totals in a round."""
+        """Return the most totals (sums over records) that an organisation sends in any round of the Table 1."""
         return max(self._totals_per_round)
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the shared state that every organisation must write after the model `before`."""
+        """Return the progress that every organisation must repeat in its update, given the previous round's model.
+
+        It consists of the phase (counting, adding or ranking) and the combined totals of the finished phases.
+        """
         if before is None:
             return np.zeros(self.length)
         shared_state, combined = self.unpack_model(before)
@@ -277,7 +281,11 @@ class Groups(MultiRoundStudy):
         return shared_state[len(shared_state) - count :].reshape(len(self.numbers), levels(self.by), CELLS)
 
     def _rank_sums(self, table: Table, publishable: Mask, shared_state: Float64) -> Float64:
-        """Return an organisation's sums of ranks, from 0 to 1, interpolated from the combined cell counts."""
+        """Return an organisation's rank sums per numeric column and group, for the Kruskal-Wallis test.
+
+        Each value's rank among all organisations' values is scaled from 0 to 1, and is interpolated from the combined
+        histogram. Each column's sums are followed by its sum of squared ranks.
+        """
         groups, sums = self._group_masks(table), np.zeros((len(self.numbers), levels(self.by) + 1))
         for place, (column, _) in enumerate(self.values):
             if not isinstance(column, Number):

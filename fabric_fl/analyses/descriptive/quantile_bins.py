@@ -18,7 +18,10 @@ _PEOPLE_PER_CELL = 20  # unless that gives fewer than the minimum of cells
 
 
 def first_ends(terms: DataSpec, column: Number) -> list[int]:
-    """Return a numeric column's first quantile bin boundaries, estimated from the equal-width initial histogram."""
+    """Return the boundaries of histogram cells that divide a numeric column's people into about equal numbers.
+
+    They are estimated from the equal-width histogram that was counted before the task. `next_ends` refines them.
+    """
     low, high = column.bounds
     ends = [low - 1, *(low - 1 - (low - high) * cell // CELLS for cell in range(1, CELLS)), high]
     return next_ends(ends, [0] * CELLS if terms.counts is None else terms.counts[column.name][1:])

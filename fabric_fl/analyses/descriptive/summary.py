@@ -61,6 +61,7 @@ class Description(MultiRoundStudy):
 
     @cached_property
     def _column_index_pairs(self) -> tuple[tuple[int, int], ...]:
+        """Return every unordered pair of described columns, as indices into `columns`."""
         return tuple(combinations(range(len(self.columns)), 2))
 
     @cached_property
@@ -76,7 +77,7 @@ class Description(MultiRoundStudy):
 
     @property
     def max_totals(self) -> int:
-        """Return the maximum number of totals in a round."""
+        """Return the most totals (sums over records) that an organisation sends in any round of this analysis."""
         count = len(self.design)
         return max(self.length, count * (count + 1) + 2 * count * count)
 

@@ -107,11 +107,11 @@ def _records(counts: SummaryCounts, numbers: Float64) -> Iterator[dict[str, Any]
 
 
 def summed_rows(counts: SummaryCounts) -> list[dict[str, Any]]:
-    """Return for each table row the position of its sums and of its count of missing values, for the browser.
+    """Return where each row of the summary table finds its totals, so that a browser can recompute the row.
 
     In each dict, `place` is the index of the row's variable, and `sign` is -1 if that variable indicates the other of
-    two levels. The largest level of a category has no variable: its proportion is 1 minus the proportions of the other
-    levels, whose indices are in `base`.
+    two levels. `gap` is the index of the column's count of missing values, if needed. The largest level of a category
+    has no variable: its proportion is 1 minus the proportions of the other levels, whose indices are in `base`.
     """
     rows: list[dict[str, Any]] = []
     for index, column in enumerate(counts.columns):
@@ -173,6 +173,7 @@ def _base_share(counts: SummaryCounts, means: Float64, column: Column, level: in
 
 
 def _finite_or_none(value: float) -> float | None:
+    """Return the value as a float, or None if it is infinite or NaN."""
     return float(value) if math.isfinite(value) else None
 
 

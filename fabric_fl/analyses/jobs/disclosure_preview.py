@@ -164,7 +164,11 @@ def _columns(study: Study) -> tuple[str, ...]:
 def _apply_differencing_guard(
     task: TrainingTask, whole: Table, study: Study, columns: Sequence[str], studies: DifferencingGuard
 ) -> tuple[Table, RecordChoice]:
-    """Return the records without those that a comparison with earlier analyses could expose, and the reason."""
+    """Return the table without records that a differencing attack could expose, and the reason for excluding them.
+
+    A differencing attack subtracts the totals of two analyses that differ in only a few patients. The reason is the
+    first `RecordChoice` that the guard made.
+    """
     first: RecordChoice | None = None
     while True:  # Repeat, because one exclusion can make the analysis exclude further records.
         records = study.usable(whole)
@@ -199,9 +203,10 @@ def _original_records(
 
 
 def _defer_corrections(whole: Table, studies: DifferencingGuard) -> tuple[Table, str]:
-    """Return the table with small corrections since the last analysis undone, and a notice that says so.
+    """Return the table with edits since the last analysis undone if they affect too few patients, and a notice.
 
-    A column keeps its earlier values until enough patients have new ones that differencing exposes none of them.
+    If fewer patients than the minimum cell size have a new value in a column, subtracting the two analyses' totals
+    could expose them. So their earlier values are used until enough have changed. The notice is "" if none is reset.
     """
     before = studies.copy()
     if before is None:
@@ -314,7 +319,10 @@ def _level_masks(records: Table, name: str) -> Iterator[tuple[str, Mask]]:
 
 
 def _legacy_digest(task: TrainingTask, private: Path) -> str | None:
-    """Return the digest of the records with which an earlier version began this analysis; None if none did."""
+    """Return the digest of this analysis's records that an older fabric-fl release saved; None if there is none.
+
+    Older releases saved the digest in the organisation's private folder when an analysis began.
+    """
     name = hashlib.sha256(f"{task.architecture}\n{task.data}".encode()).hexdigest()
     file = private / "studies" / f"{name}.json"
     return str(json.loads(file.read_text(encoding="utf-8"))["records"]) if file.exists() else None

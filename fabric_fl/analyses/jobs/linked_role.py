@@ -230,7 +230,10 @@ class LinkedRole:
         part.done("journaled", round_.number)
 
     def _publish_update(self, round_: Round) -> None:
-        """Publish the digest of this party's journalled update on the ledger, and move the update to the blob store."""
+        """Publish the digest of this party's update on the ledger, and move the update to the blob store.
+
+        The update must already be saved in the local journal, which survives a restart.
+        """
         part = self._part
         entry = part.journal.update(round_.number)
         assert entry is not None  # written just before, or by an earlier process
@@ -281,7 +284,10 @@ class LinkedRole:
             self._round, self._read = 0, None
 
     def _cancellation_error(self, status: TaskStatus) -> FabricFLError | None:
-        """Return the error for which the other parties ended the task; None if it cannot be determined here."""
+        """Return an error that explains why the linked analysis was cancelled; None if this party cannot find out.
+
+        If necessary, the last protocol step is evaluated to reproduce the error that the other parties saw.
+        """
         task, exchange = status.task.id, self._exchange
         if self._disputed:
             return CrossingError(

@@ -114,7 +114,10 @@ class LinkedTrainer:
         """Do nothing, because this trainer holds no resources."""
 
     def _taking_part(self, task: TrainingTask, records: Table) -> Table:
-        """Return the records without those that a comparison with an earlier analysis could expose.
+        """Return the records that the linked analysis may use, and record them in the organisation's analysis history.
+
+        Records are excluded if comparing this analysis with an earlier one could expose them. A task that has
+        already begun gets the records with which it began.
 
         Raises:
             DataError: The table has changed since the task began (FL-DATA-CHANGED), or differs too little from that of

@@ -184,7 +184,7 @@ def has_planned_options(task: Task, options: Mapping[str, Any], terms: DataSpec)
 
 
 def _without_version(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a study's options without those that only mark its version."""
+    """Return an analysis's options without `v` and the participant flow flag, which only select its implementation."""
     return {name: value for name, value in fields.items() if name not in ("v", FLOW)}
 
 

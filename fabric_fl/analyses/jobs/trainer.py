@@ -61,11 +61,10 @@ class SumsTrainer:
         return 1
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
-        """Return the version number of the organisation's table, for the check against differencing attacks.
+        """Return a number that identifies the state of the organisation's table, to detect differencing attacks.
 
-        The number increases when enough patients are new or have new values; see `DifferencingGuard.number`.
-
-
+        Such an attack subtracts the totals of two analyses whose tables differ in a few patients. The number
+        increases when enough patients are new or have new values; see `DifferencingGuard.number`.
         """
         part = self._selected_records(task)
         studies = self._studies.about(part.patients)
@@ -116,7 +115,10 @@ class SumsTrainer:
     def _held_out(
         self, task: TrainingTask, model: ModelBlob, study: Trees, *, complete: bool = False
     ) -> tuple[Float64, Float64]:
-        """Return the trees' margin and the outcome of each held-out record."""
+        """Return the trees' raw predictions (margins) and the true outcomes for the held-out records.
+
+        With `complete`, records with missing values are excluded.
+        """
         _, _, kept = self._records(task)
         if complete and kept is not None:
             kept = kept.take(kept.complete())
@@ -161,7 +163,11 @@ class SumsTrainer:
                 self._record_in_history(task, compare=False)
 
     def _record_in_history(self, task: TrainingTask, *, compare: bool = True) -> bool:
-        """Record in the disclosure history which patients the analysis reads; return whether that was accepted."""
+        """Record in the organisation's analysis history which patients this analysis reads.
+
+        Return False if the records must be chosen again, because another analysis has begun since they were chosen.
+        That is checked only with `compare`.
+        """
         part = self._selected_records(task)
         assert self.table is not None
         copy = part.whole if self.table.rules.copies and not part.whole.is_packed else None

@@ -44,7 +44,7 @@ class ComparativeAnalysis(Analysis):
     @property
     @abstractmethod
     def columns(self) -> Sequence[str]:
-        """Return the columns that may explain the outcome."""
+        """Return the names of the explanatory columns: the exposure and any covariates."""
 
     @property
     def adjusts_for_organisation(self) -> bool:

@@ -57,7 +57,10 @@ def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterato
 
 
 def levels_without_outcome(table: Table, name: str) -> dict[str, int]:
-    """Return the record count of each level of a column that has no outcome, although ten or more were expected."""
+    """Return the levels of a column in which the yes-no outcome never occurs, each with its number of records.
+
+    A level is included only if the table's overall rate predicts ten or more outcomes in it.
+    """
     known, occurred = table.given(table.schema.target), table.values[table.schema.target] == 1
     members = {
         level: known & (table.values[name] == code) for code, level in enumerate(table.schema.column(name).answers)
@@ -84,7 +87,9 @@ def contradictions(table: Table, plan: Plan) -> Iterator[str]:
 
 
 def require_acceptable(question: Question, answers: Mapping[str, str]) -> None:
-    """Reject a table if its owner's answer shows that it would bias the result.
+    """Reject an organisation's table if the answer to a question about it shows that it would bias the result.
+
+    An example is the answer that the table does not record the outcome at all.
 
     Raises:
         TableError: FL-DATA-DESIGN.

@@ -224,7 +224,7 @@ class _OneColumn:
 
     @property
     def _measure(self) -> Measure:
-        """Return the outcome and the effect measure in which the headline is worded."""
+        """Return the `Measure` that names the outcome and effect measure (such as an odds ratio) in the headline."""
         return self.wording.measure
 
     @property
@@ -382,7 +382,10 @@ class _OneColumn:
 
     @property
     def _direction(self) -> float | None:
-        """Return a number that is below 0 if the coefficient lowers the outcome; None without a coefficient."""
+        """Return a number whose sign is the direction of the column's first estimated effect; None if it has none.
+
+        The number is the estimated difference, or the ratio minus 1, so it is negative for a lower outcome.
+        """
         estimate = next(
             (effect.estimate for effect in _effects_without_missing(self.findings) if effect.estimate), None
         )

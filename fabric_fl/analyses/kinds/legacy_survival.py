@@ -25,7 +25,10 @@ _YEARS = {"days": 365.25, "weeks": 52.18, "months": 12.0, "years": 1.0}
 
 
 def is_pooled(report: Report) -> bool:
-    """Return whether the report of a survival analysis has pooled curves."""
+    """Return whether a report's survival curves pool all organisations' records, without adjusting for organisation.
+
+    A report without findings counts as pooled.
+    """
     findings = report.findings
     return findings is None or (findings.curves is not None and findings.curves.is_pooled)
 

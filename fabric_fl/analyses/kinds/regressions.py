@@ -57,7 +57,7 @@ class Regression(ComparativeAnalysis):
 
     @cached_property
     def _terms(self) -> list[list[str]]:
-        """Return the terms of the model, each with its one or two columns."""
+        """Return each term of the model as a list of column names: one for a main effect, two for an interaction."""
         times = (self.fields.get("time"), self.terms.schema.start if self.is_timed else None)
         known = [column.name for column in self.terms.schema.features if column.name not in times]
         return [[name] if name in known else name.split(":") for name in self.fields.get("columns") or known]

@@ -329,7 +329,7 @@ class Regression(Study):
         return metrics
 
     def in_units(self, fit: Fit) -> tuple[Float64, Float64]:
-        """Return coefficients and their covariance in the schema's units."""
+        """Convert a fit's standardised coefficients and their covariance to the columns' original units."""
         matrix = self.predictors.in_units() * self._scale
         beta = matrix @ fit.beta
         if self.kind == LINEAR:

@@ -49,7 +49,7 @@ class Summary(Study):
         self.fields["columns"] = names
 
     def check(self) -> None:
-        """Do nothing, because summary statistics need no minimum counts. Small groups are excluded later."""
+        """Accept any initial counts, because summary statistics need no minimum. Small groups are excluded later."""
 
     def _factors(self) -> Iterator[Factor]:
         """Yield the variables to summarise: one per numeric column, per yes-no column and per level of a category."""
@@ -153,6 +153,7 @@ class Summary(Study):
 
 
 def _finite_or_none(value: float) -> float | None:
+    """Return the value as a float, or None if it is infinite or NaN."""
     return float(value) if math.isfinite(value) else None
 
 

@@ -107,7 +107,10 @@ class Exchange:
             reader(message.reshape(shape))
 
     def write(self, name: str, numbers: UInt64) -> None:
-        """Queue a protocol message that this party sends. The message's name ends with its writers' indices."""
+        """Queue a protocol message for this party to send.
+
+        `name` must end with the indices of the parties that send the message, such as "pairs.23".
+        """
         self.names.add(name)
         self.written[name] = numbers
 
@@ -168,10 +171,10 @@ class Exchange:
             self.expect(full)
 
     def open(self, name: str, shape: Shape, terms: Callable[[int, int], UInt64], hidden: int | None = None) -> UInt64:
-        """Reveal a sum of products to all parties, or to all but one.
+        """Queue the messages that reveal a sum of products of secret-shared values to all parties, or to all but one.
 
         Args:
-            name: Name of the message, without its authors.
+            name: Name of the message, without the indices of the parties that send it.
             shape: Shape of the sum.
             terms: Function that returns the terms from shares i and j. It is called only if this party holds both.
             hidden: The party that does not learn the sum.
@@ -263,7 +266,10 @@ def zero_shares(shape: Shape, me: int) -> Parts:
 
 
 def mapped(change: Callable[..., UInt64], *tables: Parts) -> Parts:
-    """Apply a function to secret-shared tables, share by share, skipping the share that this party lacks."""
+    """Apply a function to the corresponding secret shares of one or more arrays, and return the resulting shares.
+
+    The share that this party does not hold stays None.
+    """
     return [None if any(part is None for part in parts) else change(*parts) for parts in zip(*tables, strict=True)]
 
 

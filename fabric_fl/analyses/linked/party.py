@@ -200,7 +200,10 @@ class Party:
         return Exchange(next(self._numbers), self._me, self._keys, progress=progress)
 
     def _reveal(self, exchange: Exchange, name: str) -> Generator[Exchange, Received, None]:
-        """Run a protocol step that reveals a secret-shared sum, and keep this party's messages for publication."""
+        """Run a protocol step that reveals the secret-shared sum `name`, and save the messages that this party sent.
+
+        The saved messages replace earlier ones for the same sum, and later go into this party's update.
+        """
         exchange.take((yield exchange))
         known = {full: piece for full, piece in self._pieces.items() if full.partition(".")[0] != name}
         self._pieces = known | {full: piece.reshape(-1) for full, piece in exchange.written.items()}
@@ -289,9 +292,10 @@ class Party:
     def _compare(
         self, lists: Mapping[str, UInt64]
     ) -> Generator[Exchange, Received, tuple[dict[int, Places], list[UInt64]]]:
-        """Run the record linkage step, in which parties match the hashed identifiers of two other organisations.
+        """Run the record linkage step, in which two parties match the hashed identifiers of the two other parties.
 
-        Return the holders' permutations that this party knows, and the permuted positions of all matches.
+        Return the permutations that shuffle the other organisations' records, by party, and the shuffled positions
+        of the matches between the first organisation with data and each further one.
         """
         exchange = self._new_exchange("comparing names")
         orders = {
@@ -515,9 +519,9 @@ class Party:
         return blocks
 
     def _reach(self, exchange: Exchange, beta: Float64, bits: Sequence[int], reaches: dict[int, int]) -> None:
-        """Exchange each organisation's bound on the size of its part of the linear predictor.
+        """Queue the messages in which each organisation states an upper bound on |x·β| over its own columns.
 
-        The bounds are stored in `reaches`, by party.
+        The bounds are stored in `reaches`, by party. Those of other parties arrive with `exchange.take`.
         """
         for party, columns in self._columns.items():
             name = f"reach.{party}"

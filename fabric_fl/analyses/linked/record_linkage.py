@@ -41,11 +41,11 @@ _WIDTH = 2  # 64-bit words per hash
 
 
 def normalise(kind: str, word: str, text: str) -> str:
-    """Return an identifying field normalised for hashing.
+    """Return a person's name or ID number in a canonical spelling, so that variants match in record linkage.
 
     Args:
         kind: `number` or `name`; dates are read elsewhere.
-        word: Name of the field.
+        word: Name of the identifying field. Of several first names, only the first is kept.
         text: The field's text in the table.
     """
     if kind == "number":
@@ -64,12 +64,14 @@ def unique_keys(keys: Sequence[Sequence[Key]]) -> list[list[Key]]:
 
 
 def names(keys: Sequence[Sequence[Key]], secret: bytes, own: bytes, opened: str, message: str) -> UInt64:
-    """Return the keyed hashes of an organisation's linkage keys, record after record, `[records, rules, 2]`.
+    """Return the keyed hashes by which an organisation's records are matched, `[records, rules, 2]`.
+
+    Each record has one 128-bit hash per matching rule. A missing linkage key gets a filler hash that matches nothing.
 
     Args:
-        keys: Linkage keys of each record, as `unique_keys` returns them.
-        secret: Hash key that only the two compared holders share.
-        own: The holder's private masking key.
+        keys: Linkage keys (normalised identifying fields) of each record, as `unique_keys` returns them.
+        secret: Hash key that only the two organisations whose records are compared share.
+        own: This organisation's private masking key, from which the filler hashes are derived.
         opened: Id of the transaction that opened the round.
         message: Name of the message in which the hashes are sent.
     """
@@ -92,7 +94,10 @@ def records_in(sizes: Mapping[str, int], party: int, rules: int) -> int:
 
 
 def places(key: bytes, records: int) -> Places:
-    """Return a pseudorandom permutation of record indices, from a key that the records' holder does not know."""
+    """Return a pseudorandom permutation that shuffles an organisation's records for record linkage.
+
+    That organisation does not know `key`, so the positions of matches do not show it which of its records matched.
+    """
     return np.argsort(stream(key, "mix", (records,)), kind="stable")
 
 
@@ -128,10 +133,11 @@ def matched_places(matched: Places, first: Places, other: Places) -> UInt64:
 
 
 def common(pairs: Sequence[UInt64]) -> list[Places]:
-    """Return the positions of the people whom all organisations' tables contain, as one array per organisation.
+    """Return the positions of the people who occur in every organisation's table, as one array per organisation.
 
     Args:
-        pairs: Positions of the matches with each other holder, sorted by the first holder's position.
+        pairs: For each organisation but the first, its matches with the first, `[matches, 2]`: the position in the
+            first organisation's list and in its own, sorted by the former.
     """
     everywhere = pairs[0][:, 0]
     for matched in pairs[1:]:

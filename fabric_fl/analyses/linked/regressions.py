@@ -31,7 +31,7 @@ _SEPARATION_REMEDY = "Leave out the column that separates the outcomes or has ex
 
 
 def sums_of(columns: int) -> int:
-    """Return the number of distinct cross-product sums of so many columns and the constant 1."""
+    """Return the number of distinct entries in Σ x·xᵀ, where x consists of the constant 1 and `columns` columns."""
     return (columns + 1) * (columns + 2) // 2
 
 
@@ -49,7 +49,9 @@ def columns_with(people: int) -> int:
 
 
 def singles_out(counts: Int64, least: int) -> bool:
-    """Return whether an organisation's 0/1 columns, or a combination of them, single out a few people.
+    """Return whether an organisation's 0/1 columns could isolate a group of people that is too small to be safe.
+
+    The check is conservative, and also covers linear combinations of the columns.
 
     Args:
         counts: Σ z·zᵀ of the constant 1 and these columns.
@@ -88,7 +90,7 @@ class Products:
 
     @property
     def real(self) -> Float64:
-        """Return the sums as floating-point numbers, without the fixed-point scaling."""
+        """Return the matrix of the columns' cross-product sums, Σ x·xᵀ, converted from fixed point to floats."""
         return self.numbers.astype(np.float64) / _powers(self.bits, self.bits)
 
     @property
@@ -174,7 +176,10 @@ def logistic(products: Products) -> Path:
 
 
 def score_at(products: Products, opened: Int64) -> Float64:
-    """Return the score, Σ x·(y - μ), from the revealed Σ x·(μ - ½)."""
+    """Return the gradient of the logistic log-likelihood, Σ x·(y - μ), where μ is the predicted probability.
+
+    `opened` holds the fixed-point sums Σ x·(μ - ½), which the parties have computed on secret shares and revealed.
+    """
     real, (bits, _) = products.real, products.points
     scale = _powers(products.bits[:-1], (2 * bits,))[:, 0]
     half: Float64 = 0.5 * real[:-1, 0]

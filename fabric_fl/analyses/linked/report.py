@@ -48,7 +48,7 @@ class Layout:
 
     @property
     def size(self) -> int:
-        """Return how many totals there are."""
+        """Return how many numbers the committed result of a linked regression has, over all its named arrays."""
         return sum(math.prod(shape) for shape in self.shapes.values())
 
     def read(self, model: npt.NDArray[Any]) -> dict[str, Int64]:
@@ -128,7 +128,7 @@ def report_of(design: LinkedDesign, model: npt.NDArray[Any]) -> Report:
 
 
 def in_the_schemas_units(design: LinkedDesign, fit: Fit) -> tuple[Float64, Float64]:
-    """Return coefficients and their covariance in the schema's units."""
+    """Convert a linked regression's standardised coefficients and covariance to the columns' original units."""
     matrix = design.predictors.in_units()
     if design.kind == LOGISTIC:
         return matrix @ fit.beta, matrix @ fit.covariance @ matrix.T

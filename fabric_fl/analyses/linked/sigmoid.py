@@ -26,7 +26,7 @@ _MASK = np.uint64((1 << _TURN) - 1)
 
 
 def logarithm(numerator: int, denominator: int) -> float:
-    """Return ln(numerator / denominator)."""
+    """Return ln(numerator / denominator), computed in decimal arithmetic so that every machine gets the same bits."""
     with localcontext() as context:
         context.prec = DIGITS
         return float((Decimal(numerator) / Decimal(denominator)).ln())
@@ -65,7 +65,10 @@ def factors(beta: Float64, bits: tuple[int, ...], half_period: int) -> UInt64:
 
 
 def waves(angle: UInt64, half_period: int, bits: int, *, slope: bool, turned: bool) -> UInt64:
-    """Return cosine and sine of k times an angle for k = 1, 3, 5 …, each times its amplitude, `[2k, people]`.
+    """Return one pair of parties' factors in the Fourier series that approximates the logistic function.
+
+    The rows are the fixed-point cosine and sine of k times an angle for k = 1, 3, 5 …, each times its amplitude,
+    `[2k, people]`. By the angle addition formula, multiplying the rows for two angles gives the series at their sum.
 
     Args:
         angle: One of the two summands of each person's angle, `[people]`.

@@ -55,7 +55,10 @@ def records_brought(task: Task, round_: Round, sizes: Mapping[str, int]) -> dict
 
 
 def pieces_at(party: int, sizes: Mapping[str, int]) -> list[tuple[str, int]]:
-    """Return the name and length of each array that a party publishes, in order."""
+    """Return the name and length of each array in one party's update for a linked regression, in order.
+
+    For each sum in `sizes`, the update has one array per other party. Any coefficients, "beta", come last.
+    """
     pairs = [f"{min(party, other)}{max(party, other)}" for other in PARTIES if other != party]
     names = sorted(f"{name}.{pair}" for name in sizes for pair in pairs if name != "beta")
     beta = [("beta", sizes["beta"])] if "beta" in sizes else []

@@ -199,7 +199,10 @@ class _QuestionBuilder:
         return preview_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
 
     def _guessed(self, unfit: set[str]) -> QuestionForm:
-        """Return the analyst's answers, completed with the likeliest kind of question and the columns that it uses."""
+        """Return the analyst's form with guesses for the unanswered kind of question, exposure and columns to use.
+
+        The columns in `unfit` are used only if the analyst chose them, or if the question needs them.
+        """
         form, others = self._form, self._others
         groups = [name for name in others if self._columns.fields[name]["kind"] != NUMBER]
         treatments = [name for name in groups if has_word(name, TREATMENTS)]
@@ -274,7 +277,10 @@ class _QuestionBuilder:
             yield OpenQuestion("", "Each row is a period of a patient, with a start and a stop.", why)
 
     def _planned(self, understood: InterpretedQuestion, table: Table) -> InterpretedQuestion:
-        """Return the draft question with power advice and, once nothing is open, with its schema, model and plan."""
+        """Add advice on sample size, and the remaining form questions, to the draft of a research question.
+
+        Once the analyst has answered every required question, the draft also gets its schema, model and plan.
+        """
         form, labels = self._form, self._columns.labels
         kind = self._model()
         columns = [name for name in form.used or () if name not in (form.target, form.time)]
@@ -395,7 +401,10 @@ def _horizon(table: Table, form: QuestionForm) -> OpenQuestion:
 
 
 def _curves(schema: Schema, time: str, by: str) -> dict[str, Any]:
-    """Return the analysis options for survival curves grouped by a column; {} if it has no groups, or too many."""
+    """Return the options of a survival curves analysis grouped by the column `by`; {} if the schema rules it out.
+
+    That is the case, for example, if the column is numeric or has too many levels.
+    """
     options = {"time": time, "by": by}
     try:
         new_study(CURVES, {"organisations": 1, **options}, DataSpec(schema))
@@ -413,15 +422,17 @@ def task_file(
     message: str = "",
     population: Population | None = None,
 ) -> str:
-    """Return the YAML text of the task file for an analyst's question. It refers to `schema.yaml` beside it.
+    """Return the YAML text of the task file for an analyst's research question.
+
+    The task file refers to a file `schema.yaml` in the same folder.
 
     Args:
-        understood: The draft question, whose open points are settled so that it has a schema.
+        understood: The draft question. All its form questions must be answered, so that it has a model and a plan.
         trainers: MSP IDs of all organisations that are asked, including the analyst's.
         is_taken: Returns whether a task with this ID exists.
         until: The last day on which an organisation can join.
         message: A message to the other organisations.
-        population: The patients, if the analyst was not asked about them.
+        population: The patient population, if the analyst was not asked about it.
     """
     form, labels = understood.form, {column.line.name: column.label for column in understood.columns}
     words = f"{labels.get(form.about, form.kind)} {labels[form.target]}"

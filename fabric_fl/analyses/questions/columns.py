@@ -184,7 +184,10 @@ class Columns:
         return replace(form, target=draft.target), draft
 
     def _earlier_kinds(self) -> dict[str, str]:
-        """Return the column types of the earlier question that this one corrects, where the new draft differs."""
+        """Return the type that each column had in the earlier research question which the analyst is now correcting.
+
+        Only columns for which the schema drafted from the table proposes a different type are included.
+        """
         drafted = {header: {why} for header, why in self.draft.left_out.items()}
         for column in self.draft.columns:
             name, kind = str(column["name"]), column["kind"]
@@ -213,9 +216,10 @@ class Columns:
         return fields
 
     def _with_meanings(self, name: str, fields: dict[str, Any]) -> dict[str, Any]:
-        """Return a categorical column's schema entry, with levels named after the legend in its header.
+        """Return a categorical column's schema entry, with its codes renamed by any legend in its header.
 
-        An outcome with two words becomes a yes-no column.
+        A legend explains codes, such as "1 = male, 2 = female". The column becomes a yes-no column if the legend has
+        only yes and no, or if the column is the outcome and has exactly two text levels.
         """
         levels = fields.get("levels", ())
         legend = split_legend(name)[1] if self.keeps_reading else {}
@@ -230,7 +234,10 @@ class Columns:
         return {"name": name, "kind": CATEGORY, "levels": named} if is_distinct else fields
 
     def _range(self, name: str, unit: str) -> tuple[str, str]:
-        """Return the plausible range that the analyst entered for a column; two empty texts if absent or invalid."""
+        """Return the lower and upper plausible value that the analyst entered for a column, as text; "" if not entered.
+
+        An invalid range gives two empty strings, and adds a request to correct it to `needs`.
+        """
         earlier = self.form.earlier.get(name, {})
         low, high = self.form.ranges.get(
             name, (earlier["low"], earlier["high"]) if earlier.get("unit") == unit else ("", "")

@@ -46,9 +46,10 @@ class Patients:
 
 
 def patients(path: Path, schema: Schema, reading: ReadingOptions, form: QuestionForm, history: History) -> Patients:
-    """Return the patient population that the analyst chose for a question, and what is still to be decided.
+    """Return the patient population that the analyst chose for a research question, and the form's questions about it.
 
-    A comparison with the tables of earlier questions may propose a population, but only the analyst chooses one.
+    A population is a named group, such as "Adults with heart failure", by which other organisations choose their
+    records. A comparison with the tables of earlier research questions may propose one, but only the analyst chooses.
     """
     known = {each.id: each for each in history.populations}
     needs, chosen, is_proposed = [], NEW, False

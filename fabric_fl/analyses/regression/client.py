@@ -99,7 +99,7 @@ class FederatedRegression(SharedRegression):
         return stages_of(self) if self.version >= STAGED else Stages()
 
     def _staged(self, table: Table, state: NewtonState, known: Known, repeated: encoding.Integers) -> dict[str, Any]:
-        """Return an organisation's extra totals (for risks, curves or tests) that are due in this round."""
+        """Return by name an organisation's totals in this round beyond the fit's, such as for risks or curves."""
         records, kept, fit = self._records(table, state if known else None), self.kept(state), None
         if self.stages.needs_fit(known):
             inverse, _ = self.errors(state, self.likelihood_sums(state, repeated), self.rows(state))

@@ -100,7 +100,7 @@ class Design:
 
     @cached_property
     def places(self) -> Mapping[tuple[str, ...], int]:
-        """Return the index of each predictor by its term's key."""
+        """Return a mapping from each predictor's sorted factor names (`Term.key`) to the predictor's index."""
         return {term.key: index for index, term in enumerate(self.terms.terms)}
 
     @cached_property
@@ -123,14 +123,20 @@ class Design:
 
     @cached_property
     def pairs(self) -> tuple[tuple[int, int], ...]:
-        """Return the pairs of indicators that could be nearly equal: those from different table columns."""
+        """Return the index pairs of all 0/1 main-effect predictors that come from different table columns.
+
+        Two such predictors may differ in only a few people, so `count` counts the people in whom they differ.
+        """
         singles = [index for index in self.indicators if len(self.terms.terms[index].factors) == 1]
         column = {index: self.terms.terms[index].factors[0].column.name for index in singles}
         return tuple(pair for pair in combinations(singles, 2) if column[pair[0]] != column[pair[1]])
 
     @cached_property
     def _cells(self) -> tuple[int, ...]:
-        """Return the number of groups into which each predictor divides people."""
+        """Return for each predictor how many groups of people it defines, for the minimum cell size check.
+
+        Each 0/1 factor of the predictor doubles the number, so a purely numeric predictor has one group.
+        """
         return tuple(1 << sum(factor.kind != "number" for factor in term.factors) for term in self.terms.terms)
 
     @property
@@ -139,20 +145,21 @@ class Design:
         return sum(self._cells) + 2 * len(self.pairs)
 
     def products_with(self, name: str) -> tuple[str, ...]:
-        """Return the columns that interact with this one, if it is a category or a yes-no column."""
+        """Return the names of the columns that interact with the column `name`; () if that column is numeric."""
         products = (term.factors for term in self.shown.terms if len(term.factors) == 2)
         pairs = (pair for factors in products for pair in (factors, factors[::-1]))
         others = (other.column.name for own, other in pairs if own.column.name == name and levels(own.column))
         return tuple(dict.fromkeys(others))
 
     def count(self, table: Table, people: PeopleCounter, *, any_sums: bool) -> list[int]:
-        """Return an organisation's rounded, encoded number of people in each group that the predictors define.
+        """Return an organisation's counts of people for checking each predictor against the minimum cell size.
 
-        See `GroupCounts`.
+        The counts cover the groups that each predictor defines, and the people in whom each pair of indicators
+        differs or agrees. They are rounded and encoded for summing; see `GroupCounts`.
 
         Args:
             table: The organisation's records.
-            people: Counts and rounds the people in a group.
+            people: The counter that counts and rounds the people in a group.
             any_sums: Whether the records affect the fit. If not, all counts are 0.
         """
         if not any_sums or not len(table):

@@ -143,7 +143,11 @@ class Contrasts:
         yield from others
 
     def _compared(self, factor: Factor) -> tuple[Factor, Parts] | str:
-        """Return a factor and the coefficient weights that compare it with its reference, or why there are none."""
+        """Return a factor (a numeric column or a level) as it is reported, and the contrast that estimates its effect.
+
+        The contrast maps predictor names to the weights of their coefficients. If the effect cannot be estimated,
+        the result is the reason as text instead.
+        """
         column = factor.column
         if isinstance(column, Number):
             place = self._design.places[(factor.name,)]
@@ -162,7 +166,11 @@ class Contrasts:
         return factor, {name: 1.0 if factor.level else -1.0}
 
     def _level(self, factor: Factor) -> tuple[Factor, Parts] | str:
-        """Return a level's contrast with the reference, or with the largest level if the reference is too small."""
+        """Return a category level as it is reported, and the coefficient weights that compare it with the reference.
+
+        If the reference level has too few people, the largest level replaces it. If there is no comparison, the
+        result is the reason as text instead.
+        """
         name, why = factor.column.name, self._verdicts.why
         own, against = (self._design.places[(level,)] for level in (factor.name, f"{name}: {factor.against}"))
         base = next((place for place in self._design.alternatives[name] if why[place] == BASE), None)

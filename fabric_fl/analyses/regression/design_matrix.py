@@ -183,7 +183,7 @@ def level_name(column: Column, level: int) -> str:
 
 
 def levels(column: Column) -> int:
-    """Return how many levels a column has; a number has none."""
+    """Return the number of levels of a column: its categories, 2 for a yes-no column, and 0 for a numeric column."""
     return len(column.answers)
 
 

@@ -55,21 +55,21 @@ class DiagnosticSums:
 
     @classmethod
     def zeros(cls, family: str, rows: int, columns: int, *, has_ranges: bool = False) -> DiagnosticSums:
-        """Return totals of zero for this number of table rows and predictors."""
+        """Return all-zero diagnostic totals, sized for these numbers of results table rows and predictors."""
         of_time, risks = columns * (family == COX), RANGES * has_ranges
         square = np.zeros((of_time, of_time))
         zeros = np.zeros(rows)
         return cls(zeros, zeros, zeros, np.zeros(of_time), square, square.copy(), np.zeros((risks, 2)))
 
     def numbers(self) -> Float64:
-        """Return the totals as a flat vector."""
+        """Serialise the diagnostic totals as one flat vector, with only the upper triangles of symmetric matrices."""
         upper = np.triu_indices(len(self.time))
         parts = [self.spread, self.cochran_q, self.organisations, self.time, self.first[upper], self.second[upper]]
         vector: Float64 = np.concatenate([*parts, self.ranges.reshape(-1)])
         return vector
 
     def read(self, reader: Reader) -> DiagnosticSums:
-        """Return totals of the same shape as these, read from a flat vector."""
+        """Deserialise diagnostic totals from the reader's next numbers; `self` supplies only the array shapes."""
         rows, columns = len(self.spread), len(self.time)
         upper = np.triu_indices(columns)
         spread, cochran_q, organisations = (reader.take(rows) for _ in range(3))
@@ -112,7 +112,11 @@ def diagnostic_sums(
 def _own_estimates(
     records: Records, beta: Float64, scale: Float64, forms: Float64, *, robust: bool
 ) -> tuple[Float64, Float64]:
-    """Return an organisation's terms of Cochran's Q for each coefficient, and which ones it can estimate locally."""
+    """Return an organisation's terms of Cochran's Q, which tests for heterogeneity between organisations.
+
+    There is one term per contrast in `forms`. The second array is 1 where the organisation's records suffice to
+    estimate the contrast, and 0 elsewhere.
+    """
     own = local_likelihood_sums(records, beta, scale)
     inverse, step, _, has_coefficient = sweep(own.matrix, own.score, 0.0)
     has_estimate = ((forms != 0) <= has_coefficient).all(axis=1) & (forms != 0).any(axis=1)
@@ -134,7 +138,10 @@ def _own_estimates(
 
 
 def risk_ranges(records: Records, beta: Float64, scale: Float64) -> Float64:
-    """Return the counts of yes and no by range of risk. Ranges with few people are merged with their neighbours."""
+    """Return an organisation's numbers of records with and without the outcome, per bin of predicted risk.
+
+    The shape is `[RANGES, 2]`. Bins with few records are merged with their neighbours.
+    """
     if not records.is_informative:
         return np.zeros((RANGES, 2))
     risk = fitted_values(records, beta, scale).mean
@@ -153,13 +160,13 @@ def crude_spread(
     scale: Float64,
     forms: Float64,
 ) -> Float64:
-    """Return an organisation's part of the robust variance of each row's crude estimate.
+    """Return an organisation's term of the robust variance of the unadjusted estimate in each results table row.
 
     Args:
-        records: The organisation's records, with the kept predictors.
+        records: The organisation's records, with the predictors that are in the model.
         estimates: Results of the univariable regressions; see `UnivariableModels.estimates`.
-        kept: Mask of the kept predictors.
-        scale: Divisor of each predictor, kept or not.
+        kept: Mask of the predictors that are in the model.
+        scale: Divisor of each predictor, in the model or not.
         forms: Contrast of each table row, `[rows, all columns]`.
     """
     variances = np.zeros(len(forms))
@@ -178,9 +185,10 @@ def _blocks(
     estimates: Sequence[tuple[tuple[int, ...], Float64, Float64]],
     kept: np.ndarray[tuple[int], np.dtype[np.bool_]],
 ) -> Iterator[tuple[tuple[int, ...], Records, tuple[list[int], Float64, Float64]]]:
-    """Yield the inputs for each univariable regression's robust variance: predictors, records and estimates.
+    """Yield what is needed to compute each univariable regression's robust variance.
 
-    The estimates are the kept indices, the coefficients and the inverse information matrix.
+    Each item has the regression's predictor indices, the records with only those of its predictors that are in the
+    model (`kept`), and a tuple of their positions, the coefficients and the inverse information matrix.
     """
     order = {place: index for index, place in enumerate(np.flatnonzero(kept).tolist())}
     for block, beta, inverse in estimates:

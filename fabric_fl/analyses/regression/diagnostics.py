@@ -91,7 +91,10 @@ def auc_of(fit: Fit) -> Estimate | None:
 
 
 def area(ranges: Float64) -> Area | None:
-    """Return the AUC from counts of yes and no by range of risk; None if all outcomes are the same."""
+    """Return the AUC with its 95% confidence interval; None if all records have the same outcome.
+
+    `ranges` holds the numbers of records with and without the outcome in each bin of predicted risk, `[bins, 2]`.
+    """
     yes, no = ranges[:, 0], ranges[:, 1]
     if not yes.sum() or not no.sum():
         return None

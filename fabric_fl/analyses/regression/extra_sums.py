@@ -72,7 +72,10 @@ class Additions:
     state: NewtonState
 
     def compared(self, column: Column | None) -> ComparedColumn | None:
-        """Return the levels or values at which a column is compared; None if it has too few people for that."""
+        """Return a column's levels, or a numeric column's percentiles, at which predicted outcomes are compared.
+
+        The result is None if `column` is None, or if too few people have the values that a comparison needs.
+        """
         study, state, design = self.study, self.state, self.study.design
         if column is None:
             return None
@@ -89,17 +92,20 @@ class Additions:
 
     @cached_property
     def about(self) -> ComparedColumn | None:
-        """Return the levels or values at which the exposure, the column that the plan asks about, is compared."""
+        """Return the levels or values of the exposure column at which outcomes are compared; None if there are none."""
         return self.compared(self.study.about)
 
     @cached_property
     def within(self) -> ComparedColumn | None:
-        """Return the levels that define the subgroups; None if there are none."""
+        """Return the levels of the column that divides people into subgroups; None if there is no subgroup analysis."""
         return self.compared(subgroup_column(self.study))
 
     @property
     def all_columns(self) -> list[ComparedColumn]:
-        """Return the levels or values to compare, for each predictor column that has enough people."""
+        """Return, for each of the regression's columns, the levels or values at which predicted outcomes are compared.
+
+        Columns with too few people for a comparison are omitted.
+        """
         return [compared for column in self.study.design.terms.columns if (compared := self.compared(column))]
 
     @property
@@ -129,15 +135,15 @@ class Additions:
 
     @property
     def predictions(self) -> Predictions:
-        """Return the object that computes a logistic or Poisson model's common intercept, AUC and calibration."""
+        """Return the object that computes a logistic or Poisson model's AUC, calibration and overall intercept."""
         return Predictions(self.study.kind, self.state, self.study.common)
 
     def totals(self, records: Records, known: Known, fit: OwnFit | None) -> dict[str, Any]:
-        """Return an organisation's extra totals (for risks, curves or tests) that are due in this round, by name.
+        """Return by name an organisation's totals in this round beyond the fit's, such as for risks or curves.
 
         Args:
             records: The organisation's records; at least one.
-            known: The combined totals of the earlier stages.
+            known: The totals of this kind from earlier rounds, summed over all organisations.
             fit: The same records at the final coefficients; None before convergence.
         """
         study, table, due = self.study, records.table, self.study.stages.due(known)
@@ -155,7 +161,10 @@ class Additions:
         return totals if fit is None else totals | self._at_fit(fit, known)
 
     def _at_fit(self, fit: OwnFit, known: Known) -> dict[str, Any]:
-        """Return an organisation's due totals that need the final coefficients, such as risks and calibration."""
+        """Return those of an organisation's totals for this round that are computed from the final coefficients.
+
+        They serve robust standard errors, predictions, standardised risks and calibration, and are keyed by name.
+        """
         due, is_robust = self.study.stages.due(known), self.study.is_robust(self.state)
         totals: dict[str, Any] = {}
         if "robust squares" in due and is_robust:

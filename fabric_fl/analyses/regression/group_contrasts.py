@@ -81,7 +81,10 @@ class ComparedColumn:
         return len(self.settings) if self.has_levels else 1
 
     def members(self, table: Table) -> npt.NDArray[np.int64]:
-        """Return the index of each record's group, or `NO_GROUP`."""
+        """Return for each record the index of its level among the compared levels; `NO_GROUP` if it belongs to none.
+
+        Records of a level that is too small count as the largest level. Without levels, all records get index 0.
+        """
         if self.column is None or not self.has_levels:
             return np.zeros(len(table), np.int64)
         values = table.values[self.column.name]
@@ -123,12 +126,12 @@ def max_settings(column: Column | None) -> int:
 def levels_of(
     design: Design, verdicts: Verdicts, column: Column, *, with_unknown: bool = False
 ) -> ComparedColumn | None:
-    """Return the levels of a column that have enough people; None if fewer than two have.
+    """Return a column's levels that have enough people to be compared, the reference first; None if fewer than two do.
 
     Args:
         design: The candidate predictors.
-        verdicts: Status of each predictor.
-        column: A category or a yes-or-no column.
+        verdicts: For each predictor, whether it is in the model, or why not.
+        column: A categorical or yes-no column.
         with_unknown: Whether people without a value are a group, too.
     """
     named = [Setting(level_name(column, level), level) for level in range(levels(column))]

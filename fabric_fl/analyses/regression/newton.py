@@ -94,7 +94,7 @@ class NewtonState:
 
     @classmethod
     def start(cls, columns: int, of_table: int) -> NewtonState:
-        """Return the state before the first round.
+        """Return the Newton fit's state before the first round, in which all values are 0.
 
         Args:
             columns: Number of predictors.
@@ -105,14 +105,14 @@ class NewtonState:
         return cls(**values | {name: np.zeros(lengths.get(name, columns)) for name in _ARRAYS})
 
     def numbers(self) -> Float64:
-        """Return the state as a flat vector."""
+        """Serialise the progress of the Newton fit as one flat vector, scalars first; `read` is the inverse."""
         scalars = np.array([getattr(self, name) for name in _SCALARS])
         arrays: list[Float64] = [getattr(self, name) for name in _ARRAYS]
         vector: Float64 = np.concatenate([scalars, *arrays])
         return vector
 
     def read(self, numbers: Float64) -> NewtonState:
-        """Return a state of the same shape as this one, read from a flat vector."""
+        """Deserialise a Newton fit's progress from a flat vector; `self` supplies only the array lengths."""
         values: dict[str, Any] = dict(zip(_SCALARS, numbers.tolist(), strict=False))
         ends = np.cumsum([len(_SCALARS), *(len(getattr(self, name)) for name in _ARRAYS)])
         return NewtonState(**values | dict(zip(_ARRAYS, np.split(numbers, ends)[1:], strict=False)))
@@ -124,7 +124,10 @@ class NewtonState:
 
     @property
     def scale(self) -> Float64:
-        """Return the divisor of each predictor in this round's sums."""
+        """Return the number by which each predictor is divided in this round's likelihood sums.
+
+        It is 1 in the first Newton iteration, and the predictor's standard deviation from then on.
+        """
         return self.deviation if self.matrices > 1 else np.ones_like(self.deviation)
 
     @property
@@ -204,7 +207,10 @@ def next_state(state: NewtonState, combined: LikelihoodSums, *, one_step: bool) 
 
 
 def _advance_or_stop(state: NewtonState) -> NewtonState:
-    """Count another Newton iteration, or stop the fit if it has revealed its limit of information matrices."""
+    """Return the state with one more Newton iteration counted, or marked as stopped after `MAX_MATRICES` iterations.
+
+    Iterations are limited because each reveals an information matrix, which discloses more about individuals.
+    """
     if state.matrices >= MAX_MATRICES:
         return replace(state, phase=STOPPED)
     return replace(state, matrices=state.matrices + 1)

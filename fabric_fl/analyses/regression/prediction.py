@@ -34,9 +34,9 @@ _TENTHS = 10
 
 
 def prediction_sizes(family: str) -> tuple[dict[str, int], ...]:
-    """Return the names and sizes of the totals for predicted risks, AUC and calibration, as three dicts.
+    """Return the name and length of each total that organisations send for predicted risks, AUC and calibration.
 
-    The dicts are for the first round, the round at the final coefficients, and the round after it.
+    There are three dicts: for the first round, the round at the final coefficients, and the round after it.
     """
     if family != LOGISTIC:
         return {}, {"predicted": 1}, {}
@@ -44,7 +44,10 @@ def prediction_sizes(family: str) -> tuple[dict[str, int], ...]:
 
 
 def outcome_sizes(records: Records) -> tuple[int, int]:
-    """Return whether an organisation has enough people with the outcome, and without it."""
+    """Return two 0/1 flags that say whether an organisation has enough people in the rarer of the two outcome groups.
+
+    The first flag is for half the minimum cell size, and the second for the full size; see `size_flags`.
+    """
     smallest = smallest_group(records.table.by_group(), records.outcomes.astype(np.int64), 2)
     return size_flags(smallest, records.table.schema.least)
 
@@ -90,7 +93,10 @@ class Predictions:
 
     @property
     def _shifts(self) -> Float64:
-        """Return the grid of candidate intercept shifts at which organisations sum their predicted outcomes."""
+        """Return evenly spaced candidates for the constant that calibrates the risk scores.
+
+        Organisations sum their predicted outcomes for each candidate, and `_shift` interpolates between the sums.
+        """
         return self._reach * np.linspace(-1, 1, _INTERCEPTS)
 
     def _scores(self, own: OwnFit) -> Float64:
@@ -112,7 +118,10 @@ class Predictions:
         }
 
     def _shift(self, known: Known) -> float:
-        """Return what must be added to all scores so that as many outcomes are predicted as occurred."""
+        """Return the constant to add to each record's risk score so that predicted and observed outcome counts agree.
+
+        A risk score is the centred linear predictor; see `_scores`.
+        """
         if self.is_common:
             return self._mean - self._centre
         predicted, records = known["predicted"], self.state.records

@@ -91,7 +91,7 @@ class _Results:
         return Coefficients(self._state.beta, fit.spread, forms, fit.errors, freedom)
 
     def _form(self, row: Row) -> Float64:
-        """Return a results table row's contrast vector for the standardised coefficients."""
+        """Return the weights that turn the standardised coefficients into the estimate in one results table row."""
         return self._study.form(row, self._state)
 
     def _has_estimate(self, row: Row) -> bool:
@@ -100,7 +100,10 @@ class _Results:
         return not row.why and not lost.any()
 
     def _forms(self, *columns: str) -> list[Float64]:
-        """Return the contrast vectors of the estimable table rows for exactly these columns, except missing values."""
+        """Return the contrast vectors of the results table's rows whose term consists of exactly these columns.
+
+        Rows without an estimate are skipped, and so are rows whose first factor is a missing-value indicator.
+        """
         rows = (row for row in self._rows if {factor.column.name for factor in row.term.factors} == set(columns))
         return [self._form(row) for row in rows if self._has_estimate(row) and row.term.factors[0].kind != "missing"]
 
@@ -163,7 +166,10 @@ class _Results:
             yield column
 
     def _organisations_p(self, rows: Sequence[Row]) -> float | None:
-        """Return the Bonferroni-corrected p-value that these rows' effects differ between organisations, or None."""
+        """Return the p-value for heterogeneity between organisations in the effects of these results table rows.
+
+        The p-value is Bonferroni-corrected over the rows. It is None if no row was tested, or the fit is penalised.
+        """
         keys = {row.term.key for row in rows}
         tests = (heterogeneity_p(self._fit, index) for index, row in enumerate(self._fit.rows) if row.term.key in keys)
         known = [p for p in tests if p is not None]

@@ -145,11 +145,17 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def stages(self) -> Stages:
-        """Return the schedule of extra totals that are summed alongside the fit; empty in this base class."""
+        """Return which totals beyond the fit, such as for risks or curves, are summed in which round; here, none.
+
+        Subclasses override this.
+        """
         return Stages()
 
     def known(self, model: Model | None) -> Known:
-        """Return by name the extra totals (for risks, curves and tests) that a committed model has completed."""
+        """Decode the extra totals (for risks, curves and tests) that earlier rounds have summed, up to `model`.
+
+        The result maps each total's name to its sum over all organisations, and is empty if `model` is None.
+        """
         if model is None:
             return {}
         shared_state, combined = self.unpack_model(model)
@@ -161,7 +167,10 @@ class SharedRegression(MultiRoundStudy):
         return bool(self.stages.due(known)) and can_go_on
 
     def shared_state(self, state: NewtonState, crude: UnivariableState, known: Known) -> Float64:
-        """Return the shared state that every organisation writes in this round, as a flat vector."""
+        """Serialise the regression's progress, which every organisation repeats identically in its update.
+
+        The vector holds the main Newton fit, the univariable fits, and the extra totals that have been summed so far.
+        """
         stages = self.stages.shared_state(known, is_adding=self.is_adding(state, known))
         return np.concatenate([state.numbers(), crude.numbers(), stages])
 
@@ -181,7 +190,7 @@ class SharedRegression(MultiRoundStudy):
     def flow(self, model: Model, records: int) -> Flow:
         """Return how many people were available, excluded and analysed, according to a committed model.
 
-        Earlier versions counted only missing values and small organisations.
+        Tasks from older releases count only exclusions for missing values and for too small organisations.
         """
         if self.has_flow:
             return super().flow(model, records)
@@ -192,10 +201,12 @@ class SharedRegression(MultiRoundStudy):
 
     @property
     def _outcome_and_time_columns(self) -> tuple[str, ...]:
+        """Return the names of the outcome column, and of the time and start time columns if the regression has them."""
         return tuple(name for name in (self.target.name, self.time, self.start) if name)
 
     @cached_property
     def _initial_newton_state(self) -> NewtonState:
+        """Return the Newton fit's state before the first round: all zeros, sized for this regression."""
         return NewtonState.start(self.columns, len(self.table_columns))
 
     @cached_property
@@ -219,7 +230,7 @@ class SharedRegression(MultiRoundStudy):
 
     @property
     def length(self) -> int:
-        """Return the length of the state that all organisations write: that of the fits, and of the extra totals."""
+        """Return how many numbers are carried between rounds: the Newton fits' progress and the summed extra totals."""
         return self._fit_length + self.stages.length
 
     @property
@@ -234,12 +245,15 @@ class SharedRegression(MultiRoundStudy):
 
     @property
     def max_totals(self) -> int:
-        """Return the maximum number of totals in a round: those of the fit, then those of a stage."""
+        """Return the most totals that an organisation sends in a round, for the fit and for risks, curves or tests."""
         return self.max_fit_totals + self.stages.max_totals
 
     @cached_property
     def max_fit_totals(self) -> int:
-        """Return the maximum number of totals that a round has for the fit."""
+        """Return the most totals (sums over records) that an organisation sends in a round for fitting the regression.
+
+        The extra totals for risks, curves and tests are not included; see `stages`.
+        """
         first = 4 + 2 * len(self.table_columns) + 2 + self.design.groups + 4 * len(self.design.indicators)
         checks = (
             len(self.rows(self._initial_newton_state))
@@ -257,9 +271,10 @@ class SharedRegression(MultiRoundStudy):
         return DiagnosticSums.zeros(self.kind, len(self.rows(state)), self.columns, has_ranges=has_ranges)
 
     def tests_time(self, state: NewtonState) -> bool:
-        """Return whether a Cox model's proportional hazards are tested.
+        """Return whether this is a Cox regression that includes the test of proportional hazards.
 
-        The test is skipped if it would reveal more than the limit of nine information matrices.
+        Each information matrix discloses something about individuals, so an analysis reveals at most nine. The test
+        reveals two, and is skipped if the fit has left no room for them.
         """
         return self.kind == COX and self.has_diagnostics and state.matrices <= _MAX_MATRICES_BEFORE_TIME_TEST
 
@@ -311,12 +326,15 @@ class SharedRegression(MultiRoundStudy):
         return (replace(state, phase=AGAIN) if state.phase == CHECKS else state), crude, combined
 
     def crude(self, model: Model) -> UnivariableState:
-        """Return the state of the univariable regressions in a committed model."""
+        """Decode from a committed model the progress of the univariable (unadjusted) regressions."""
         shared_state, _ = self.unpack_model(model)
         return self.univariable.start().read(shared_state[len(self._initial_newton_state.numbers()) : self._fit_length])
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the shared state that every organisation must write after the model `before`."""
+        """Return the progress that every organisation must repeat in its update, given the previous round's model.
+
+        The audit compares this vector with the committed one; `shared_state` describes its contents.
+        """
         state, crude, _ = self.after(before)
         return self.shared_state(state, crude, self.known(before))
 
@@ -370,7 +388,7 @@ class SharedRegression(MultiRoundStudy):
         return state
 
     def _common_start(self, records: int, outcomes: float, time: float) -> float:
-        """Return the common intercept of the model without predictors."""
+        """Return the intercept that fits all organisations' records without predictors, as the fit's starting value."""
         if self.kind == LINEAR:
             return outcomes / records
         if self.kind == POISSON:
@@ -405,7 +423,7 @@ class SharedRegression(MultiRoundStudy):
         return np.asarray(state.why == KEPT)
 
     def predictors(self, state: NewtonState) -> Predictors:
-        """Return the kept predictors."""
+        """Return the predictors that passed the minimum cell size check, preceded by any common intercept."""
         all_ = (*([Term(())] if self.common else []), *self.design.terms.terms)
         return Predictors(tuple(term for term, kept in zip(all_, self.kept(state), strict=True) if kept))
 
@@ -421,7 +439,10 @@ class SharedRegression(MultiRoundStudy):
         return tuple(contrasts.rows(self.within if by_subgroup else None))
 
     def form(self, row: Row, state: NewtonState) -> Float64:
-        """Return a row's contrast for the standardised coefficients, in the outcome's unit."""
+        """Return the weights that turn the standardised coefficients into the estimate in one results table row.
+
+        In a linear regression, the estimate is in the outcome's unit.
+        """
         form = np.append(np.zeros(int(self.common)), row.form)
         return form / state.deviation * self.scale
 
@@ -440,7 +461,10 @@ class SharedRegression(MultiRoundStudy):
         return np.asarray(row.form * [len(term.factors) == 1 for term in self.design.terms.terms])
 
     def crude_form(self, row: Row, state: NewtonState) -> Float64:
-        """Return a row's crude contrast for the standardised coefficients, in the outcome's unit."""
+        """Return the weights that turn the standardised univariable coefficients into a row's unadjusted estimate.
+
+        In a linear regression, the estimate is in the outcome's unit.
+        """
         return self.form(replace(row, form=self.crude_row(row)), state)
 
     def errors(self, state: NewtonState, combined: LikelihoodSums, rows: tuple[Row, ...]) -> tuple[Float64, Float64]:

@@ -69,6 +69,8 @@ class Stages:
     def own(self, known: Known, totals: Mapping[str, npt.ArrayLike]) -> encoding.Integers:
         """Encode an organisation's totals for the next unfinished stage as one vector of fixed-point integers.
 
+        A stage is a set of totals that are summed in the same round, and that may depend on earlier stages.
+
         Args:
             known: The combined totals of the finished stages, by name.
             totals: The organisation's totals, by name. A total that is absent or shorter than its declared size is

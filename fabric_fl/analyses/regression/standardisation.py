@@ -31,7 +31,10 @@ ROUNDING = 1 / 12
 
 
 def risk_sizes(settings: int, subgroups: int, columns: int) -> tuple[dict[str, int], ...]:
-    """Return the names and sizes of the totals for standardised risks: before the fit, at it, and if robust."""
+    """Return the name and length of each total that organisations send for standardised risks, as three dicts.
+
+    The dicts hold the totals that are needed before the fit, at the final coefficients, and for robust errors.
+    """
     cells = settings * (1 + subgroups)
     at_fit = {"risk people": 1 + subgroups, "risks": cells, "gradients": cells * columns}
     return (
@@ -57,7 +60,7 @@ class Risks:
 
     @property
     def sets(self) -> int:
-        """Return how many sets of people there are: all, and each subgroup."""
+        """Return the number of populations whose risks are standardised: one for all people, plus one per subgroup."""
         return 1 + (0 if self.within is None else self.within.groups)
 
     def group_sizes(self, table: Table) -> list[int]:
@@ -75,9 +78,10 @@ class Risks:
         return [np.ones(len(table), np.bool_), *subgroups]
 
     def _contributed(self, table: Table, known: Known) -> Float64:
-        """Return 0/1 weights, `[sets, records]`, of the records that count in the overall and each subgroup's risks.
+        """Return 0/1 weights that say which of an organisation's records enter the standardised risks.
 
-        An organisation's records count only if the groups are large enough.
+        The shape is `[sets, records]`, with one row for all people and one per subgroup. A row is all zeros unless
+        the compared groups are large enough, both in this organisation and over all organisations.
         """
         own, combined = self.group_sizes(table), known["group sizes"]
         overall, subgroups = (bool(own[at] and are_enough(*combined[at : at + 2])) for at in (0, 2))
@@ -87,7 +91,11 @@ class Risks:
         )
 
     def at_fit(self, own: OwnFit, known: Known) -> dict[str, Float64]:
-        """Return an organisation's rounded sums of counterfactual risks and their gradients, at the final fit."""
+        """Return an organisation's rounded totals for the standardised risks, computed at the final coefficients.
+
+        The totals are the number of records, their summed predicted risks as if all had each compared level or
+        value, the gradients of these sums, and the covariance that comes from the organisation's intercept.
+        """
         sets = self._contributed(own.records.table, known)
         risks, derivatives, gradients = [], [], []
         for setting in self.compared.settings:

@@ -43,13 +43,13 @@ class UnivariableState:
     inverse: Float64
 
     def numbers(self) -> Float64:
-        """Return the state as a flat vector."""
+        """Serialise the progress of all univariable regressions as one flat vector; `read` is the inverse."""
         parts: list[Float64] = [getattr(self, field.name) for field in fields(self)]
         vector: Float64 = np.concatenate(parts)
         return vector
 
     def read(self, numbers: Float64) -> UnivariableState:
-        """Return a state of the same shape as this one, read from a flat vector."""
+        """Deserialise the univariable regressions' progress from a vector; `self` supplies only the array lengths."""
         ends = np.cumsum([len(getattr(self, field.name)) for field in fields(self)])[:-1]
         return UnivariableState(*np.split(numbers, ends))
 
@@ -69,7 +69,7 @@ class UnivariableModels:
     one_step: bool
 
     def start(self) -> UnivariableState:
-        """Return the state before the first iteration."""
+        """Return the state of the univariable regressions before their first Newton iteration."""
         zeros = np.zeros(len(self.blocks))
         inverse = np.zeros(sum(_triangle_size(block) for block in self.blocks))
         return UnivariableState(
@@ -90,7 +90,10 @@ class UnivariableModels:
             yield block, None if has_converged else point
 
     def first_sums(self, combined: LikelihoodSums) -> list[LikelihoodSums]:
-        """Return each regression's sums at coefficients of 0, which are parts of the full model's first sums."""
+        """Return each univariable regression's information matrix and score for its first Newton step.
+
+        All coefficients are 0 at that point, so these are submatrices and subvectors of the full model's, `combined`.
+        """
         return [
             replace(combined, matrix=combined.matrix[np.ix_(block, block)], score=combined.score[list(block)])
             for block in self.blocks
@@ -144,7 +147,10 @@ class UnivariableModels:
         return after
 
     def estimates(self, crude: UnivariableState) -> Iterator[tuple[tuple[int, ...], Float64, Float64] | None]:
-        """Yield each regression's predictors, coefficients and A⁻¹; None for one that has not converged."""
+        """Yield each univariable regression's predictor indices, coefficients and inverse information matrix.
+
+        A regression that has not converged yields None.
+        """
         start = 0
         for index, block in enumerate(self.blocks):
             indices, end = list(block), start + _triangle_size(block)

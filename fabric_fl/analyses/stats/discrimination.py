@@ -61,7 +61,7 @@ class ValidationResult:
 
     @property
     def signed(self) -> PublishedValidation:
-        """Return the values for the ledger, rounded to limit what they reveal about one record."""
+        """Return the validation result for publishing on the ledger, rounded to limit what it reveals of a record."""
         return {
             "records": two_digits(self.records),
             "cases": two_digits(self.cases),
@@ -72,6 +72,7 @@ class ValidationResult:
 
 
 def _round_to_multiple(value: float, step: int) -> int:
+    """Round a value to the nearest multiple of `step`, with halves rounded up."""
     return step * math.floor(value / step + 0.5)
 
 

@@ -87,7 +87,10 @@ def cells_note(target: str) -> str:
 
 
 def names_of(by: Column | None) -> tuple[str, ...]:
-    """Return the names of a column's groups; without a column, one empty name for all people."""
+    """Return a label such as "sex: male" for each level of the grouping column; `("",)` if there is no such column.
+
+    If the schema gives the column a missing-value indicator, a last label stands for people without a value.
+    """
     if by is None:
         return ("",)
     names = [f"{by.name}: {level_name(by, level)}" for level in range(levels(by))]

@@ -85,7 +85,7 @@ class LifeCurve:
 
     @property
     def watched(self) -> Counts:
-        """Return the number who were followed to the end of each step without an event."""
+        """Return for each time step how many people were followed to the step's end without having the event."""
         return np.asarray(self.at_risk - self.ends[:, EVENT] - self.ends[:, WITHIN])
 
     @property
@@ -166,12 +166,15 @@ class LifeTable(GroupedSurvival):
 
     @property
     def max_totals(self) -> int:
-        """Return the maximum number of totals in a round."""
+        """Return the most totals (sums over records) that an organisation sends in any round of the life table."""
         groups = len(names_of(self.by))
         return max(self.length, groups * (3 * CELLS + 1) + groups * (groups + 3) // 2)
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the shared state that every organisation must write after the model `before`."""
+        """Return the progress that every organisation must repeat in its update, given the previous round's model.
+
+        It is all zeros in the first round, and later a 1 followed by the first round's combined counts.
+        """
         if before is None:
             return np.zeros(self.length)
         shared_state, combined = self.unpack_model(before)
@@ -206,10 +209,9 @@ class LifeTable(GroupedSurvival):
         return table.values[self.time.name].astype(np.int64)
 
     def _ends(self, table: Table) -> Counts:
-        """Return a code for how each record's follow-up ends: an event, censoring, or the end of the study.
+        """Return how each record's follow-up ends: `EVENT`, censored early (`WITHIN`), or at the study's end (`LAST`).
 
-        If enough records are censored at the organisation's latest time, that time is taken as the end of its
-        follow-up.
+        The organisation's latest time counts as the study's end only if enough records are censored at that time.
         """
         times, died = self._times(table), table.values[self.target.name] == 1
         last = ~died & (times == times.max(initial=0))

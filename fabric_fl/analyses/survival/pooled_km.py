@@ -59,7 +59,10 @@ class GroupedSurvival(MultiRoundStudy):
         return f"others lack a value, or fewer than {self.terms.schema.least} have all values"
 
     def counted(self, table: Table) -> list[int]:
-        """Return an organisation's number of records, followed by its encoded group counts."""
+        """Return an organisation's number of records, followed by its counts of people in each group to be compared.
+
+        The counts of people are rounded and encoded for summing; see `GroupCounts`.
+        """
         if self.design is None:
             return [len(table)]
         people = PeopleCounter(table, self.terms.schema.least, self.chance)
@@ -132,7 +135,7 @@ class Curves(GroupedSurvival):
 
     @property
     def max_totals(self) -> int:
-        """Return the maximum number of totals in a round."""
+        """Return the most totals (sums over records) that an organisation sends in any round of this analysis."""
         return max(self.length, self.by_group.count)
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
@@ -148,7 +151,7 @@ class Curves(GroupedSurvival):
         return self.design.select(shared_state[1:].astype(np.int64), self.terms.schema.least)
 
     def _study(self, verdicts: Verdicts) -> Survival:
-        """Return the analysis by groups, or that of all records if only one group is large enough."""
+        """Return the grouped Kaplan-Meier analysis, or the overall one if fewer than two groups are large enough."""
         return self.by_group if verdicts.kept.any() else self.overall
 
     def report(self, model: Model) -> Report:
@@ -167,7 +170,7 @@ class Curves(GroupedSurvival):
         return replace(report, title=title, notes=(*report.notes, *self.notes(verdicts), *flow.notes), flow=flow)
 
     def counted_by(self, model: Model) -> Survival:
-        """Return the analysis whose counts a committed model holds: by groups, or of all records."""
+        """Return the Kaplan-Meier analysis, grouped or overall, that can decode a committed model's counts."""
         return self._study(self._verdicts(self.unpack_model(model)[0]))
 
 

@@ -80,14 +80,17 @@ class StandardisedCurves:
     organisations: int
 
     def end(self, known: Known) -> int:
-        """Return the index of the last grid time that the survival curves may reach; 0 if there are no curves.
+        """Return the index in the time grid at which the survival curves must end at the latest; 0 if there are none.
 
-        No curves are computed if a column's value changes between the periods of a patient.
+        No curves are computed if a patient has several records (periods) with different values in a model column.
         """
         return 0 if known["changing"][0] else self.timeline.end(known["reach"].reshape(3, -1))
 
     def steps(self, known: Known) -> Steps:
-        """Return the grid times at which survival may be published, and the horizon at which risks are compared."""
+        """Return the times at which survival may be published, and the time (horizon) at which risks are compared.
+
+        All are indices into the time grid, chosen from the combined counts of events and people at risk.
+        """
         return self.timeline.steps(
             self.end(known), self._by_group_and_time(known["events"]), self._by_group_and_time(known["at risk"])
         )
@@ -117,7 +120,10 @@ class StandardisedCurves:
         return self._comparison_at(known, steps, steps.horizon, squares)
 
     def _comparison_at(self, known: Known, steps: Steps, time: int, squares: Float64 | None) -> Comparison:
-        """Return the groups' standardised risks at one grid time, with intervals if `squares` gives a covariance."""
+        """Return the comparison of the groups' standardised risks at the time with index `time` in the time grid.
+
+        `squares` is the upper triangle of the covariance of the summed risks. Without it, there are no intervals.
+        """
         risks = self._risks(known, steps)[:, steps.ends.index(time)]
         covariance = None if squares is None else symmetric(squares, len(risks))
         means = Means.of(risks, covariance, known["weight"][:1], self.organisations * ROUNDING)
@@ -201,9 +207,10 @@ class _Groups:
         self.weight = min(self.people, 3 * self.smallest)
 
     def reach(self, borders: Integers, least: int) -> Float64:
-        """Return, for each grid time, the organisation's weight and group size flags, or zeros past its follow-up.
+        """Return what the organisation can contribute to the survival curves at each time in `borders`, `[3, times]`.
 
-        Follow-up ends once any group is no longer observed. The flags are those of `size_flags`.
+        The rows are the organisation's weight, and two flags that say whether its smallest group has half, and all,
+        of the minimum cell size (`size_flags`). All three are 0 once follow-up has ended in any group.
         """
         some, many = size_flags(self.smallest, least)
         reaches = np.full(len(borders), bool(some))
@@ -218,9 +225,10 @@ class _Groups:
         return [KaplanMeier(self._observed.take(mask)) for mask in self.masks]
 
     def weighted(self, influences: Sequence[Float64]) -> Float64:
-        """Combine per-group influence values into one matrix, `[records, groups]`, times the organisation's weight.
+        """Return each record's influence on each group's estimate, times the organisation's weight.
 
-        A record's influence on the totals of other groups is 0.
+        The shape is `[records, groups]`. `influences` has one array per group, for that group's records. A record's
+        influence on other groups is 0.
         """
         spread = np.zeros((len(self._observed.stop), len(self.masks)))
         for group, (mask, influence) in enumerate(zip(self.masks, influences, strict=True)):
@@ -308,7 +316,11 @@ class OwnCurves:
         return {name: total * (np.arange(len(self._borders)) <= end) for name, total in counts.items()}
 
     def _subgroup_reach(self) -> Float64:
-        """Return, for each grid time, the group size flags that the organisation meets in all its subgroups."""
+        """Return for each time in the grid whether the organisation has large enough groups in all its subgroups.
+
+        The two rows are the flags of `size_flags`: half the minimum cell size, and the full size. Both are 0 after
+        follow-up has ended in any subgroup.
+        """
         return np.asarray(np.min([each.reach(self._borders, self._least)[1:] for each in self._subgroups], axis=0))
 
     def _influence_products(self, influence: Float64) -> Float64:
@@ -317,7 +329,11 @@ class OwnCurves:
         return np.asarray(np.rint(triangle(influence.T @ influence)))
 
     def _rounded(self, curves: Sequence[KaplanMeier | _CoxCurve], steps: Steps) -> Float64:
-        """Return the organisation's weighted, rounded risks at the end of each time step, `[curves, steps]`."""
+        """Return the organisation's risks at the end of each time step, times its weight, `[curves, steps]`.
+
+        For disclosure control, the values are randomly rounded to multiples of three. Only those at the time
+        horizon, where the groups are compared, are rounded to the nearest integer.
+        """
         risks = [self._all.weight * (1 - curve.survival(self._borders[list(steps.ends)])) for curve in curves]
         return np.where(
             [end == steps.horizon for end in steps.ends], np.rint(risks), self._round_to_base_3(risks, "curve")
@@ -408,6 +424,7 @@ class _CoxCurve:
         self._hazards = self._sets.events / self._at_risk
 
     def _cumulative_baseline_hazard(self, times: Any) -> Float64:
+        """Return the organisation's cumulative baseline hazard at each of these times."""
         return np.append(0.0, np.cumsum(self._hazards))[self._sets.until(times)]
 
     def _derivatives(self, time: int) -> Float64:

@@ -69,10 +69,11 @@ class Timeline:
         return len(self.times)
 
     def end(self, reach: Float64) -> int:
-        """Return the last time up to which enough organisations have observed every group; 0 if there is none.
+        """Return the index of the last grid time up to which enough organisations follow every group; 0 if none.
 
         Args:
-            reach: For each time, the weight of the organisations that reach it and their `size_flags`, `[3, times]`.
+            reach: For each time, sums over the organisations whose follow-up lasts that long: their weights and
+                their two `size_flags`, `[3, times]`.
         """
         weight, some, many = reach
         goes_on = (weight >= _CONTRIBUTING * weight[0]) & are_enough(some, many)

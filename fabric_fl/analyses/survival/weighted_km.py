@@ -86,7 +86,7 @@ class WeightedCurves(GroupedSurvival):
 
     @property
     def max_totals(self) -> int:
-        """Return how many totals a round adds at most."""
+        """Return the most totals (sums over records) that an organisation sends in any round of this analysis."""
         return self.stages.max_totals
 
     def known(self, model: Model | None) -> Known:
@@ -94,7 +94,10 @@ class WeightedCurves(GroupedSurvival):
         return {} if model is None else self.stages.known(*self.unpack_model(model))
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the shared state that every organisation must write after the model `before`."""
+        """Return the progress that every organisation must repeat in its update, given the previous round's model.
+
+        It includes the combined totals of all earlier rounds; see `Stages.shared_state`.
+        """
         known = self.known(before)
         return self.stages.shared_state(known, is_adding=bool(self.stages.due(known)))
 

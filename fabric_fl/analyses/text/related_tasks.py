@@ -32,9 +32,10 @@ def context_of(ledger: FLLedger, task: Task, curves: Report | None = None) -> Co
 
 
 def look_of(ledger: FLLedger, task: Task) -> int:
-    """Return a task's position among the runs of a repeated analysis, from 1, which sets its significance level.
+    """Return which run of a repeated analysis a task is, counting from 1; 1 if the analysis is not repeated.
 
-    This is the only part of a result's `Context` that affects the first sentence of its headline.
+    Each run is an interim analysis ("look"), and its number sets the significance level. This is the only part of a
+    result's `Context` that affects the first sentence of its headline.
     """
     if task.series is None:
         return 1

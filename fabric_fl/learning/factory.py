@@ -57,7 +57,9 @@ def trainer_for_task(
 
 
 def load_npz(data: Any, *, held_out: bool = False) -> Any:
-    """Return the arrays of an .npz file, and anything else as it is: a table is read when its task is known.
+    """Return (features, labels) if `data` is the path of an .npz file, and otherwise `data` itself, a path as a `Path`.
+
+    A table is not read here, because reading it needs the task's schema.
 
     Raises:
         DataError: The file is missing, or holds something other than examples.

@@ -180,7 +180,7 @@ def _constant_setting(value: Any) -> float:
 
 
 def _undo_float32_rounding(value: Any) -> float:
-    """Return the number that was written: 0.1 for the 0.10000000149 that Keras keeps in float32."""
+    """Return the decimal that a float32 value stands for, such as 0.1 for the 0.10000000149 that Keras stores."""
     number = float(value)
     return float(str(np.float32(number))) if float(np.float32(number)) == number else number
 

@@ -15,7 +15,10 @@ _names: ContextVar[frozenset[str]] = ContextVar("allowed", default=frozenset())
 
 @contextmanager
 def allowing(*names: str) -> Iterator[None]:
-    """Allow factories such as `torchvision.models:resnet18` to be imported until the block ends, in this thread."""
+    """Allow these model-building functions to be imported in this thread during the `with` block.
+
+    A task may name such a function, for example `torchvision.models:resnet18`, but it is imported only if allowed.
+    """
     token = _names.set(_names.get() | set(names))
     try:
         yield

@@ -33,7 +33,7 @@ class KeptMemory:
         self._held = False
 
     def hold(self) -> None:
-        """Stop returning freed memory to the kernel. Idempotent."""
+        """Make malloc keep freed memory for reuse, not return it to the kernel, until `release`. Idempotent."""
         global _holders  # noqa: PLW0603 - the C library's settings are the process's own
         with _lock:
             if self._held:
@@ -44,7 +44,10 @@ class KeptMemory:
                 _apply_malloc_options(_KEEP_FREED)
 
     def release(self) -> None:
-        """Release the hold. The last holder restores malloc's defaults and returns free memory to the kernel."""
+        """Undo `hold`, which made malloc keep freed memory for reuse.
+
+        When no other `KeptMemory` is held, malloc's defaults are restored and free memory is returned to the kernel.
+        """
         global _holders  # noqa: PLW0603
         with _lock:
             if not self._held:

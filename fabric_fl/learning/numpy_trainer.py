@@ -94,7 +94,10 @@ class NumpyTrainer(BaseTrainer):
         return len(self._data)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Train for the task's epochs; the same arguments give the same bits, unless the task asks for noise."""
+        """Train from the given global model on the organisation's data, and return initial minus final weights.
+
+        Without differential-privacy noise, equal arguments give bit-identical results.
+        """
         self.check(task, model)
         initial = _weights_as_float64(model)
         with np.errstate(all="ignore"):  # what overflows is found below

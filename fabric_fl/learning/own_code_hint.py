@@ -16,7 +16,7 @@ Or keep your own training code, which works with any model, loss and optimizer (
 
 @contextmanager
 def offering_own_code() -> Iterator[None]:
-    """Append a hint about training with one's own code to any error from the block that a `ModelError` caused."""
+    """Suggest training with the user's own `fit` in any error that a `ModelError` causes in the `with` block."""
     try:
         yield
     except FabricFLError as error:

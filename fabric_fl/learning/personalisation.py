@@ -30,7 +30,7 @@ _MEASURING = ("evaluate", "holdout_answers")
 
 
 def own_names(names: Iterable[str], patterns: Sequence[str]) -> list[str]:
-    """Return the names of a model's tensors that stay with each organisation.
+    """Return the names of the personalised tensors: those that match the glob `patterns`, and are never shared.
 
     Raises:
         ModelError: A pattern matches no tensor, or no tensor is left to be shared (FL-MODEL-OPTION).

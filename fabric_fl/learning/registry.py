@@ -332,7 +332,7 @@ def kind_of(name: str) -> Kind:
 
 
 def _added_kind(name: str, made: Any) -> Kind | None:
-    """Return the kind that a package's entry point leads to; None if it is neither a `Kind` nor an analysis."""
+    """Return the `Kind` of model for a plug-in's entry point object; None if that is no `Kind` or analysis."""
     return made if isinstance(made, Kind) else import_object(_KIND_OF_ANALYSIS)(name, made)
 
 
@@ -464,7 +464,10 @@ def make_trainer(kind: str, data: Any, holdout: Any = None, **options: Any) -> T
 
 
 def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
-    """Return the trainer to use in a task: the organisation's, wrapped in the kind's adapter if there is one."""
+    """Return the trainer to use for a kind of model: `trainer` itself, or the wrapper that the kind registers for it.
+
+    For example, the wrapper for the initial counts sends counts of the trainer's table instead of training.
+    """
     adapter = kind_of(kind).adapter
     if not adapter:
         return trainer
@@ -473,7 +476,10 @@ def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
 
 
 def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
-    """Return the sizes of the secret shares in each organisation's update; nothing if the task's kind has none."""
+    """Return, by organisation, the size of each secret share in its update, as aggregation and replay need them.
+
+    The result is empty unless the task's kind of model uses secret sharing.
+    """
     pieces = kind_of(task.model.kind).pieces
     return import_object(pieces)(task, round_) if pieces else {}
 

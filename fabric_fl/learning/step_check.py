@@ -65,12 +65,15 @@ def _differing_weight_names(
 
 
 def enlarged(weights: Sequence[Array], factor: float) -> list[Array]:
-    """Return test weights: the given ones with a little fixed noise, to avoid zeros, multiplied by `factor`."""
+    """Return start weights for a trial training step: `weights` plus a little fixed noise, all times `factor`.
+
+    The noise avoids weights that are zero.
+    """
     return [np.asarray(factor * (array + fixed_numbers(array.shape, n) / 20)) for n, array in enumerate(weights)]
 
 
 def synthetic_gradient(shape: Sequence[int], step: int, factor: float) -> Array:
-    """Return a gradient with numbers from -factor to factor, which differs from step to step."""
+    """Return a made-up gradient for comparing optimizers: values from -`factor` to `factor`, fixed for each `step`."""
     return np.asarray(factor * fixed_numbers(tuple(shape), 7 + step))
 
 

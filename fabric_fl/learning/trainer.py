@@ -206,24 +206,26 @@ class OptionalMethods(Protocol):
         """
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
-        """Return the version number of the organisation's table, which rises by one when ten patients are new.
+        """Return the version number of the organisation's table, for the check against differencing attacks.
 
-        `tables` has the numbers with which the organisation has joined other tasks. Without this method the version
-        number is 1.
+        The number rises by one when enough patients, usually ten, are new or changed. `tables` has the numbers with
+        which the organisation has joined other tasks. Without this method the version number is 1.
         """
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
-        """Return whether `train` can return without waiting; with no seed, whether `check` and `num_examples` can.
+        """Return whether `train` would return immediately, so that the caller can do other work until it would.
 
-        If the answer is False, start the work in the background; this method is called again later. Without this method
-        the organisation does nothing else while it trains.
+        Without a seed, the question is about `check` and `num_examples` instead. An implementation that returns False
+        starts the work in the background, and is called again later. Without this method the organisation does nothing
+        else while it trains.
         """
 
     def select(self, choose: Callable[[Iterable[tuple[Array, Array]]], npt.NDArray[np.bool_]]) -> bool:
         """From now on, train only on the examples that `choose` selects; return whether any is excluded.
 
-        `choose` is given features and labels of all examples in their order, some at a time. Without this method
-        nothing ensures that two masked tasks differ in ten examples or in none.
+        `choose` is given all examples in order, as chunks of (features, labels), and returns a boolean mask. This
+        guards against differencing attacks: without this method, two masked tasks could differ in so few examples
+        (fewer than ten) that comparing their results exposes these examples.
         """
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
@@ -240,9 +242,10 @@ class OptionalMethods(Protocol):
         """
 
     def module(self, task: TrainingTask, model: ModelBlob) -> Any:
-        """Return a new model object with a model's weights, such as a `torch.nn.Module`.
+        """Return the global model as a new object of its library, such as a `torch.nn.Module`, with the weights loaded.
 
-        Without this method, callers get what the kind of model builds, or else a `SavedModel`.
+        Without this method, the object is built by the function registered for the task's kind of model, or else is a
+        `SavedModel`.
         """
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
@@ -253,23 +256,26 @@ class OptionalMethods(Protocol):
         """
 
     def together(self, name: str) -> AbstractContextManager[bool]:
-        """Train in several processes until the block ends; yield whether this one sends the transactions.
+        """Return a context manager in which several processes, as under `torchrun`, train for one organisation.
 
-        `name` is the same for all processes of one organisation in one task. In the processes that send no
-        transactions, entering the block returns only when the sending process has left it. Without this method, one
-        process trains.
+        It yields whether this process is the one that sends the transactions. `name` is the same for all processes of
+        one organisation in one task. In the other processes, entering the `with` block returns only when the sending
+        process has left it. Without this method, one process trains.
         """
 
     def keep_in(self, private: Path) -> None:
         """Use this private folder for temporary training files, and delete those that killed processes left there."""
 
     def hold_out_as_before(self, memory: HoldoutMemory) -> None:
-        """Split off the held-out fraction so that duplicate records which `memory` lists as held out stay so."""
+        """Redo the split into training and held-out data so that duplicate records held out earlier stay held out.
+
+        `memory` is the organisation's stored list of these records.
+        """
 
     def stay_in_process(self) -> None:
-        """Train without starting other processes from now on, which may change the last bits.
+        """Train in this process from now on, without starting others. Floating-point results may differ slightly.
 
-        This speeds up the models that an organisation trains only for itself.
+        This speeds up the local models that an organisation trains only for comparison with the common model.
         """
 
 

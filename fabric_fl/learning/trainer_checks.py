@@ -53,7 +53,9 @@ def train_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob, s
 
 
 def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) -> None:
-    """Reject a first update that changes no weight, and warn of a later one: a loop may keep its best epoch.
+    """Reject an all-zero update in the first round, and only warn of one in a later round.
+
+    In a later round, the user's training loop may have kept the initial weights because no epoch improved on them.
 
     Raises:
         TrainerError: The first update is all zeros.

@@ -74,9 +74,10 @@ def score_gains(
     aborted: Sequence[Sequence[UpdateInput]] = (),
     scale: float = 1.0,
 ) -> Scores:
-    """Return the gradient-based scores of an aggregated round. A masked group is scored under its first member.
+    """Return a round's scores, which estimate each update's reduction of the held-out loss, and its model's metrics.
 
-    The result has metrics but no scores if the gradient is not finite, or if there is only one masked group.
+    With secure aggregation, only each group's combined update is known, and its score is listed under the group's first
+    member. The result has metrics but no scores if the gradient is not finite, or if there is only one masked group.
 
     Args:
         inputs: The inputs of the aggregation.
@@ -85,9 +86,9 @@ def score_gains(
         evaluate: Function that returns a model's metrics on the held-out records, including `loss`.
         gradient: Function that returns the gradient of that loss; None if the trainer has none.
         held: The cache of the previous round's updates and model, which is refilled with this round's.
-        merit: Whether to use the scoring rule `merit`, which gives each update's gain and the new part of that gain,
-            instead of the rule `standing`, which gives a single score.
-        aborted: The unmasked updates of each aborted run for the same model, the oldest run first.
+        merit: Whether to use the scoring rule `merit`, which gives each update's loss reduction and the part of it that
+            earlier updates do not explain, instead of the rule `standing`, which gives only the latter.
+        aborted: The unmasked updates of each aborted round for the same model, the oldest round first.
         scale: The factor of all scores, from `score_scale`.
 
     Raises:
@@ -120,9 +121,10 @@ def score_gains(
 def gains(
     updates: Updates, count: int, f: int, base: ModelBlob, loss: Loss, gradient: Gradient | None = None
 ) -> list[float] | None:
-    """Return each update's estimated reduction of the held-out loss, not counting what repeats earlier updates.
+    """Return each update's estimated reduction of the held-out loss, counting only what earlier updates do not explain.
 
-    These are the scores of the rule `standing`; None if any is not finite. `Movements` describes the arguments.
+    The scoring rule named `standing` uses these values as scores. The result is None if any value is not finite. The
+    class `Movements` describes the arguments.
     """
     measured = Movements(updates, count, f, base, model_is_known=False).scores(loss, gradient)
     return None if measured is None else measured[1]
@@ -194,11 +196,18 @@ class Movements:
             )
 
     def halfway(self) -> ModelBlob:
-        """Return the base model moved by half the mean clipped update, where the loss's gradient is measured."""
+        """Return the round's base model moved by half the mean of the clipped updates.
+
+        Scoring measures the gradient of the held-out loss at this point.
+        """
         return self._moved_model(self._middle)
 
     def scores_by_slope(self, gradient: Array) -> Measured | None:
-        """Return each update's total and new reduction of the loss, estimated from the flat gradient at `halfway()`."""
+        """Estimate each update's reduction of the held-out loss, and the part that earlier updates do not explain.
+
+        The estimate is first-order, from the loss's flattened gradient at the model `halfway()`. The result is None if
+        any value is not finite.
+        """
         slopes = self._inner_products_with(gradient)
         return finite_scores(-(self._whole @ slopes), -(self._new @ slopes))
 
@@ -209,23 +218,30 @@ class Movements:
         return np.append(self._updates.along(flat), of_model)
 
     def _moved_model(self, movement: Float64) -> ModelBlob:
-        """Return the base model plus a linear combination of the updates and, by the last coefficient, of itself."""
+        """Return the round's base model plus the linear combination of the updates with the coefficients `movement`.
+
+        The last coefficient belongs to no update: it adds that multiple of the base model's own weights.
+        """
         scaled = self._weights * np.float32(1 + movement[-1]) if movement[-1] else self._weights
         return ModelBlob(self._layout.split(scaled + self._updates.combined(movement[:-1])))
 
 
 def finite_scores(helped: Float64, new: Float64) -> Measured | None:
-    """Return the updates' total and new loss reductions as lists, new capped at total; None if any is not finite."""
+    """Return two lists: each update's loss reduction, and the part of it that earlier updates do not explain.
+
+    That part is capped at the whole reduction. The result is None if any value is not finite.
+    """
     return (helped.tolist(), np.minimum(helped, new).tolist()) if np.isfinite([helped, new]).all() else None
 
 
 def _add_aborted_updates(
     rows: Sequence[Row], earlier: Sequence[Row], aborted: Sequence[Sequence[UpdateInput]]
 ) -> tuple[list[Row], list[Origin]]:
-    """Return the updates that members could have read before this round, and an `Origin` for each current update.
+    """Return the earlier updates that a member could have copied, and an `Origin` for each update of this round.
 
-    The readable updates are the last committed round's updates, followed by each member's first update in the aborted
-    runs.
+    The earlier updates are those of the last committed round, followed by each member's first update in the aborted
+    rounds. An `Origin` has the index of the member's first update for this model, and the number of earlier updates
+    that were readable when that update was made.
     """
     known = list(earlier)
     first: dict[str, Origin] = {}
@@ -250,7 +266,11 @@ def clipped_movements(products: Float64, count: int) -> Float64:
 
 
 def without_known(movements: Float64, products: Float64, known: Sequence[int]) -> Float64:
-    """Return linear combinations of updates, minus their projections on the span of the updates indexed by `known`."""
+    """Return the part of each linear combination of updates that is orthogonal to the updates indexed by `known`.
+
+    Each row of `movements`, and of the result, holds one combination's coefficients. `products` holds the updates'
+    inner products.
+    """
     among_known = products[np.ix_(known, known)]
     lengths = np.sqrt(among_known.diagonal())
     scale = np.divide(1.0, lengths, out=np.zeros(len(lengths)), where=lengths > 0)

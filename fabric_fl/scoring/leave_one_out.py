@@ -40,10 +40,11 @@ class Scores:
 
 
 def score_scale(first_loss: float) -> float:
-    """Return the factor by which a scorer multiplies its scores, so that millionths express them in any unit.
+    """Return the factor by which a validator scales its scores, so that very small or large losses suit the ledger.
 
-    The factor is 1 if the initial model's loss is between 0.01 and 10,000. Otherwise it scales that loss to the nearer
-    of these two limits, so that scorers with similar losses have similar factors.
+    Scores are changes of the loss, stored as whole millionths. The factor is 1 if the initial model's loss is between
+    0.01 and 10,000. Otherwise it scales that loss to the nearer of these two limits, so that validators with similar
+    losses have similar factors.
     """
     size = abs(first_loss)
     return min(max(size, 0.01), 1e4) / size if 1e-50 < size < 1e50 else 1.0

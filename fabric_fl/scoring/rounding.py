@@ -49,6 +49,6 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
 
 
 def _step(examples: int) -> int:
-    """Return the rounding step for proportions, in millionths."""
+    """Return the rounding step, in millionths, for metrics such as accuracy, given the number of held-out examples."""
     least = _ONE / (2 * math.sqrt(examples))
     return min(step for step in _STEPS if step >= least)

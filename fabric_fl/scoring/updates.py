@@ -83,7 +83,7 @@ class Held:
         self._model: tuple[str, ModelBlob] | None = None
 
     def model(self, file: BlobFile) -> ModelBlob:
-        """Return the model in a file, from the cache if it is the cached one."""
+        """Return the model stored in a blob file, without reading the file if that model is in the cache."""
         if self._model is not None and self._model[0] == file.digest:
             return self._model[1]
         return read_model(file.path, file.digest, file.size, file.verified)
@@ -95,10 +95,12 @@ class Held:
         return model
 
     def updates(self, rows: Sequence[Row], size: int, bound: int | None = None) -> Updates:
-        """Return the matrix of these verified updates, and cache it instead of the previous one if it fits.
+        """Read update files into an `Updates` matrix, and cache the values in place of the previous round's.
+
+        Updates that are too large for the cache are instead read from their files when needed.
 
         Args:
-            rows: The updates. All masked updates of a group form one row.
+            rows: The updates, whose files are verified already. All masked updates of a group form one row.
             size: The number of elements in each update.
             bound: The largest magnitude of a quantised update, if they are masked.
         """
@@ -122,16 +124,17 @@ _lock = threading.Lock()
 
 @contextmanager
 def _single_threaded_blas() -> Iterator[None]:
-    """Limit BLAS to the calling thread.
+    """Limit BLAS to one thread during the `with` block.
 
-    A block is finished before another thread would wake up, especially if several organisations share a machine.
+    The product for one chunk of the updates is finished before another thread would wake up, especially if several
+    organisations share a machine.
     """
     with _lock, _linear_algebra().limit(limits=1, user_api="blas"):  # the limit is the whole process's
         yield
 
 
 def _sum_arrays_in_float64(parts: Iterator[Float32]) -> Float64:
-    """Add blocks up in float64."""
+    """Return the element-wise sum of float32 arrays, computed in float64."""
     return np.asarray(sum(part.astype(np.float64) for part in parts), np.float64)
 
 

@@ -79,7 +79,10 @@ class Creator:
         return created or Question(self._ledger, task).current
 
     def create_if_counted(self, task: str) -> None:
-        """Create a task that waited for its initial counts, if this object began it and the counts are complete."""
+        """Create a postponed task on the ledger, if all organisations have now sent the initial counts of their data.
+
+        Nothing happens unless this `Creator` postponed the task to wait for these counts.
+        """
         if task in self._uncounted and self._create(self._uncounted[task]) is not None:
             del self._uncounted[task]
 
@@ -90,7 +93,10 @@ class Creator:
         return tuple(msp_id for msp_id in (earlier.trainers if earlier else ()) if msp_id in able) or able
 
     def _differs_only_in_weights(self, draft: TaskDraft, existing: Task) -> bool:
-        """Return whether a program repeats its call with a model that has drawn new random weights."""
+        """Return whether this organisation created the existing task, and the draft differs only in initial weights.
+
+        That happens when a program is run again, and its model draws new random weights.
+        """
         model = draft.spec["model"]
         same = draft.spec | {"model": model | {"initial": existing.model.initial}}
         is_own = existing.sponsor == self._msp_id
@@ -109,7 +115,7 @@ class Creator:
         return tuple(able)
 
     def _create(self, draft: TaskDraft) -> Task | None:
-        """Create a task; return None while the organisations count their records for it."""
+        """Create a task on the ledger and return its record; None while the data's initial counts are incomplete."""
         ready: TaskDraft | None = draft
         if "data" in draft.spec:
             from fabric_fl.tabular.counts_creation import count_data

@@ -17,7 +17,7 @@ from fl_chaincode.records import Task
 
 
 def module_builder(task: Task, trainer: Trainer, brought: Any = None) -> Callable[[CommittedModel], Any]:
-    """Return a function that turns a task's committed models into objects of their own library.
+    """Return a function that turns a task's committed models into native objects, such as Keras or PyTorch models.
 
     A task holds no PyTorch code. So a PyTorch module is the one that the creator passed, or the trainer's, or a new one
     from the factory function that the task names, if importing that function is allowed now.

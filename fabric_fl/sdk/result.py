@@ -171,7 +171,10 @@ class Result:
 
     @classmethod
     def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any]) -> Result:
-        """Read the scores and the history of a model's task. `build` returns the model in its own library."""
+        """Build the `Result` for a committed model, reading its task's scores and round history from the ledger.
+
+        `build` is a function that returns the model as an object of its library, such as Keras.
+        """
         task, rounds = model.task, ledger.scores(model.task.id).rounds
         settled = [scored.settlement for scored in rounds if scored.settlement is not None]
         is_measured = any(settlement.metrics or settlement.scores for settlement in settled)
@@ -182,7 +185,7 @@ class Result:
 
     @classmethod
     def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
-        """Return the result for an organisation that has left, and can no longer read scores and history."""
+        """Return a `Result` with the model but no scores or history, for an organisation that is no longer a member."""
         unread = Contributions({}, {}, "The scores cannot be read, because this organisation is no longer a member.")
         return cls(model, Scores([], unread, model.task.id), History((), model.task), build)
 
@@ -198,7 +201,7 @@ class Result:
 
     @property
     def number(self) -> int:
-        """How many models the task has committed; 0 means the initial model."""
+        """The model's position in its task: 0 for the initial model, and one more for each committed round."""
         return self.committed.number
 
     @property

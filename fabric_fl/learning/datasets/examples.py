@@ -107,9 +107,9 @@ class Examples:
         return examples
 
     def weighted(self, classes: Mapping[int, float]) -> Examples:
-        """Return the examples with each weight multiplied by that of its class; a class that is not named counts 1.
+        """Return the examples with each sample weight multiplied by its class weight; 1 for classes not in `classes`.
 
-        Labels are class numbers, or one-hot.
+        Labels are class indices, or one-hot.
         """
         weights = np.concatenate([class_weights(part, classes) for part in chunks_of(self.y)])
         return replace(self, weights=weights if self.weights is None else weights * self.weights)
@@ -167,14 +167,14 @@ class Examples:
         return Examples(x, y, None if self.weights is None else self.weights[places])
 
     def split(self, share: HoldoutFraction) -> tuple[Examples | None, Examples | None]:
-        """Return the examples to train on and, without weights, those that are held out; None for an empty side."""
+        """Split the examples into (training data, held-out data without sample weights); an empty part is None."""
         is_held_out = share.holdout_mask(self.parts())
         if not is_held_out.any():
             return self, None
         return None if is_held_out.all() else self.only(~is_held_out), replace(self, weights=None).only(is_held_out)
 
     def parts(self) -> Iterator[tuple[Array, Array]]:
-        """Yield features and labels of all examples in their order, some at a time."""
+        """Yield all examples in order, as chunks of (features, labels) that fit into memory."""
         size = rows_per_chunk(self.x)
         for start in range(0, len(self), size):
             yield self.x[start : start + size], self.y[start : start + size]
@@ -240,7 +240,7 @@ def require_weighted_classes(class_weight: Mapping[int, float] | None, loss: str
 
 
 def class_weights(labels: Array, classes: Mapping[int, float]) -> Array:
-    """Return the weight of each example's class, given class numbers or one-hot labels; 1 for a class not named."""
+    """Return each example's class weight, given class indices or one-hot labels; 1 for classes not in `classes`."""
     rows = labels.reshape(len(labels), -1)
     numbers = rows[:, 0] if rows.shape[1] == 1 else rows.argmax(axis=1)
     weights = np.ones(len(labels))

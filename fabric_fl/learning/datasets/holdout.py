@@ -66,10 +66,11 @@ class HoldoutMemory:
                 self._write_private_file(self._rule, b"divided" if self.may_divide() else b"together")
 
     def with_earlier(self, share: float, repetitions: Hashes, held: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
-        """Return which duplicate records are held out now or were earlier with this fraction, and store them.
+        """Extend the mask `held` by the duplicate records that earlier splits held out, and store the result.
 
-        Duplicates are split between training and held-out data only while the data have few distinct records. That can
-        change as the data grow, which would otherwise move held-out records into training.
+        Only earlier splits with the same holdout fraction `share` count. Duplicates are split between training and
+        held-out data only while the data have few distinct records. That can change as the data grow, which would
+        otherwise move held-out records into training.
 
         Raises:
             DataError: The private folder cannot be read or written.
@@ -122,7 +123,10 @@ class HoldoutFraction:
             )
 
     def holdout_mask(self, parts: Iterable[tuple[Array, Array]]) -> npt.NDArray[np.bool_]:
-        """Return for each example whether it is held out, given features and labels, some at a time."""
+        """Return a boolean mask of the examples to hold out, decided by hashing each example's features and label.
+
+        `parts` yields the examples in chunks of (features, labels).
+        """
         features, whole = [], []
         for x, y in parts:
             for row, label in zip(x, y, strict=True):

@@ -81,7 +81,10 @@ def compare_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
 
 
 def _chance_of_a_match(hashes: Hashes) -> float:
-    """Estimate the probability that a stranger matches one of these records, from how often they match each other."""
+    """Estimate the probability that an unrelated person's record has the same hash as one of these records by chance.
+
+    The estimate is the share of these records whose hash occurs more than once.
+    """
     return float(np.mean(_occurrences(hashes[:: 1 + len(hashes) // _SAMPLE], hashes) > 1))
 
 

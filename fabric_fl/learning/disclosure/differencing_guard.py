@@ -36,7 +36,7 @@ class DifferencingGuard(AnalysisHistory):
     _patients = Patients()
 
     def about(self, patients: Patients) -> Self:
-        """Return a copy of this guard that compares earlier analyses with a new one about the given patients."""
+        """Return a copy of this guard against differencing attacks, set up for a new analysis of the given patients."""
         studies = copy(self)
         studies._patients = patients
         return studies
@@ -72,7 +72,10 @@ class DifferencingGuard(AnalysisHistory):
         )
 
     def _next_exclusion(self, study: str, read: RecordHashes, least: int, draws: Hashes) -> RecordChoice | None:
-        """Return the records to exclude because the newest similar analysis differs in too few patients, or None."""
+        """Return the next records to exclude to prevent a differencing attack; None if no exclusion is needed.
+
+        They are chosen against the newest comparable earlier analysis that differs from this one in too few patients.
+        """
         for earlier in self.others(study):
             if self._patients.can_be_subtracted(read, earlier):
                 difference, needed = CohortDifference.of(read, earlier.read), max(least, earlier.least)
@@ -91,7 +94,7 @@ class DifferencingGuard(AnalysisHistory):
         compare: bool = True,
         flow: OwnFlow | None = None,
     ) -> bool:
-        """Record an analysis before its first totals are sent. Call it within `locked`.
+        """Record an analysis in the history before its first totals are sent. The caller must hold the lock `locked()`.
 
         Args:
             study: A text that identifies the analysis.
@@ -99,8 +102,9 @@ class DifferencingGuard(AnalysisHistory):
             read: Hashes of the chosen records.
             least: The minimum count (`least`) of the analysis's schema.
             table: A copy to keep, with which the analysis continues if the organisation's table changes.
-            compare: False if the records were chosen within the same `locked`, or their totals were sent already.
-            flow: The organisation's exact numbers, which have to stay the same in all rounds.
+            compare: Whether to check the records against earlier analyses again. False if they were chosen while this
+                lock was held, or if their totals were sent already.
+            flow: The organisation's exact counts of analysed and excluded people, which must be the same in all rounds.
 
         Returns:
             False if another analysis has begun since `choose`, so that the records have to be chosen again.
@@ -117,9 +121,10 @@ class DifferencingGuard(AnalysisHistory):
         return next((each for each in self.others(study) if not self._patients.is_other_population(each)), None)
 
     def number(self, study: str, read: RecordHashes, least: int, tables: Mapping[str, int]) -> int:
-        """Return the version number of the organisation's table, which rises when enough patients are new or changed.
+        """Return the version number of the organisation's table, for the check against differencing attacks.
 
-        The number rises only if each column has enough patients whose value is new or changed.
+        The number exceeds that of an earlier analysis of the same patients only if each column has at least `least`
+        patients whose value is new or changed.
 
         Args:
             study: A text that identifies the analysis.

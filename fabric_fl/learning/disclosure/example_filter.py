@@ -57,7 +57,7 @@ class ExampleFilter:
         self._read: RecordHashes | None = None
 
     def choose(self) -> bool:
-        """Choose the training examples; return whether any is excluded.
+        """Make the trainer exclude examples that would enable a differencing attack; return whether any is excluded.
 
         Raises:
             DataError: The organisation cannot take part with these examples (FL-DATA-EARLIER).
@@ -75,7 +75,11 @@ class ExampleFilter:
                 self._studies.begin(self._name, self._task.id, self._read, self._least, compare=False)
 
     def _allowed_examples_mask(self, parts: Parts) -> Mask:
-        """Return a mask of the examples that the task may train on: those it began with, or else a newly chosen set."""
+        """Return a mask of the examples that the task may train on without enabling a differencing attack.
+
+        A task that has begun keeps its original examples if they are all unchanged. Otherwise the examples are chosen
+        anew, by comparison with the organisation's earlier analyses.
+        """
         hasher, patients = self._studies.hasher, Patients()
         if self._table is None or self._terms is None:
             read = RecordHashes.of_arrays(hasher, parts)
@@ -103,5 +107,8 @@ class ExampleFilter:
         return again
 
     def _history_key(self, edition: int) -> str:
-        """Return the text that identifies this task, with one edition of its data, in the history of analyses."""
+        """Return the key under which this task's training examples are recorded in the history of analyses.
+
+        `edition` counts from 0, and rises whenever the task goes on after some of its records were changed or removed.
+        """
         return "\n".join((self._task.id, self._task.architecture, self._task.data or "", str(edition)))

@@ -110,7 +110,7 @@ class AnalysisHistory:
         return next((_load_table(copy) for file in files if (copy := file.with_suffix(_COPY)).exists()), None)
 
     def forget_copies(self, is_running: Callable[[str], bool]) -> None:
-        """Delete the tables of analyses that have ended, except the newest one.
+        """Delete the stored copies of the input tables of analyses that have ended, but keep the newest copy.
 
         Args:
             is_running: Returns whether the task with this ID has not ended.
@@ -170,7 +170,7 @@ class AnalysisHistory:
         return tasks
 
     def forget_all_copies(self) -> None:
-        """Delete the tables of all analyses, because the organisation has left."""
+        """Delete the stored copies of all analyses' input tables, when the organisation has left. The hashes stay."""
         if self._folder.exists():
             with self.locked():
                 for copy in self._folder.glob(f"*{_COPY}"):

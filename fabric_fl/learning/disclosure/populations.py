@@ -85,7 +85,7 @@ class Patients:
 
     @property
     def same_populations(self) -> frozenset[str]:
-        """Return the IDs of other populations whose patients are, or may be, among these."""
+        """The IDs of other patient populations that, by the data manager's answers, do or may overlap with this one."""
         return frozenset(other for other, given in self.answers.items() if given["answer"] != _NO)
 
     def require_answers(self) -> None:
@@ -145,9 +145,9 @@ class Patients:
         return not self._both_name_a_population(earlier) and self.verdict(read, earlier) == Verdict.OTHERS
 
     def verdict(self, read: RecordHashes, earlier: PastAnalysis) -> Verdict:
-        """Judge from patient numbers and shared columns whether a new and an earlier analysis have the same people.
+        """Judge from patient numbers and shared columns whether a new and an earlier analysis cover the same people.
 
-        People with matching numbers never count as different.
+        If the patient numbers match, the verdict is never that the people are different, whatever the columns show.
         """
         numbers = compare_numbers(
             self.numbers or _patient_numbers_in(read), earlier.numbers or _patient_numbers_in(earlier.read)
@@ -162,9 +162,10 @@ class Patients:
 
 
 def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> Patients:
-    """Describe a new analysis's patients, with the open questions about their overlap with earlier populations.
+    """Return a `Patients` that says how a new analysis's patients overlap with the populations of earlier analyses.
 
-    Nothing is written. The answers are those of earlier tasks, and those in the table's reading options.
+    It holds the data manager's answers, from earlier tasks and from the table's reading options, and the questions
+    about overlap that the data manager has yet to answer. Nothing is written.
 
     Raises:
         DataError: The table does not fit the schema.

@@ -111,7 +111,10 @@ class RecordHashes:
         return total
 
     def original_records(self, before: RecordHashes) -> Mask | None:
-        """Return a mask of the records that the earlier hashes `before` hold; None if one is gone or changed."""
+        """Return a mask of the records that already existed in `before`, an earlier hashing of the same table.
+
+        The result is None if the columns differ, or if any of the earlier records has been removed or changed.
+        """
         if self.columns.keys() != before.columns.keys():
             return None
         own, others = (make_unique(read.combined_hashes(sorted(before.columns))) for read in (self, before))

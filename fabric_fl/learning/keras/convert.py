@@ -197,7 +197,7 @@ def _node_to_keras_2(layer: str, node: dict[str, Any]) -> list[Any]:
 
 
 def _tensor_origin(tensor: Any) -> Any:
-    """Return where a tensor comes from, `[layer, node, tensor]`; other values as they are."""
+    """Return a serialised Keras 3 tensor's source, `[layer name, node index, tensor index]`; other values unchanged."""
     return tensor["config"]["keras_history"] if isinstance(tensor, dict) else tensor
 
 
@@ -248,7 +248,7 @@ def _node_to_keras_3(node: list[Any]) -> dict[str, Any]:
 
 
 def _unknown_to_keras_3(layer: str) -> dict[str, Any]:
-    """Return the settings of a layer that Keras 3 does not know, each with its usual value."""
+    """Return the Keras 2.14 settings that Keras 3 does not accept for this layer class, each with its usual value."""
     kept = "batch_input_shape" if layer == "InputLayer" else "groups" if layer in _GROUPED else ""
     unknown = {key: usual for key, usual in _ONLY_2.items() if key != kept}
     if layer.startswith("SeparableConv"):
@@ -289,7 +289,7 @@ def _calls_of_models(config: Mapping[str, Any]) -> list[list[Any]]:
 
 
 def _class_and_config(value: dict[str, Any]) -> tuple[Any, Any]:
-    """Return an object's class and its settings; None where the value describes no object."""
+    """Return the `class_name` and `config` of a serialised Keras object; None for each that the dict lacks."""
     return value.get("class_name"), value.get("config")
 
 

@@ -80,7 +80,10 @@ def require_same_outputs(architecture: str, model: Any) -> None:
 
 
 def distance_between(architecture: str, first: Any, second: Any) -> float:
-    """Return the relative distance between the outputs of two models with the same architecture and weights."""
+    """Return the relative difference between two Keras models' outputs on synthetic inputs; 0 if either cannot run.
+
+    The models have the same architecture and weights, so a difference shows that one was not rebuilt faithfully.
+    """
     inputs = synthetic_inputs(json.loads(architecture), second)
     expected, answers = _outputs_or_none(first, inputs), _outputs_or_none(second, inputs)
     if expected is None or answers is None:
@@ -145,7 +148,7 @@ def _classes_and_configs(value: Any) -> Iterator[tuple[str, Mapping[str, Any]]]:
 
 
 def _fixed_weight(variable: Any, place: int) -> Array:
-    """Return fixed values for a weight, of about the size that a trained model has."""
+    """Return reproducible test values for a Keras weight, of realistic magnitude, for comparing models' outputs."""
     shape = tuple(variable.shape)
     numbers = fixed_numbers(shape, place)
     if len(shape) < 2:

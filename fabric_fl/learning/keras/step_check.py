@@ -38,7 +38,7 @@ _MODEL_STEPS = ((1, 1), (8, 1), (8, 0))
 def require_same_training(
     model: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any], *, limits: bool
 ) -> None:
-    """Raise ModelError if a training step with the user's Keras objects differs from one with the task's copies.
+    """Check that a task will train like the user's Keras model, loss and optimizer, by comparing trial steps.
 
     The user's objects are not changed.
 
@@ -46,8 +46,8 @@ def require_same_training(
         model: The user's model.
         loss: The user's loss, in any form.
         optimizer: The user's optimizer, in any form; None if there is none.
-        described: The model as the task has it.
-        fields: The optimizer as the task has it.
+        described: The task's description of the model.
+        fields: The task's fields that describe the optimizer.
         limits: Whether the task keeps the constraints of weights.
 
     Raises:
@@ -134,7 +134,7 @@ def _weights_after_training(
 def _take_synthetic_steps(
     model: Any, variables: Sequence[Any], make: Callable[[list[Any]], Any], factor: float
 ) -> None:
-    """Let a new optimizer take two steps with made-up gradients."""
+    """Apply two made-up gradients with a new Keras optimizer, so that its effect can be compared with another's."""
     keras, learnt = package_of(model), {id(variable) for variable in model.trainable_weights}
     trained = [variable for variable in variables if id(variable) in learnt and variable.trainable]
     as_tensor = keras.ops.convert_to_tensor if hasattr(keras, "ops") else tensorflow().constant
@@ -145,7 +145,7 @@ def _take_synthetic_steps(
 
 
 def _unused_copy(optimizer: Any, variables: list[Any]) -> Any:
-    """Return an optimizer like the user's before its first step, with what was added to it after its creation."""
+    """Return a copy of the user's Keras optimizer with its state reset, keeping any attributes set on it later."""
     copy, used = (_without_jit_compilation(type(optimizer).from_config(optimizer.get_config())) for _ in range(2))
     if hasattr(used, "build"):
         used.build(variables)  # Its attributes now include the state, which is not copied.

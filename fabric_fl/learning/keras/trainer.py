@@ -219,7 +219,10 @@ class KerasTrainer(BaseTrainer):
 
 @contextmanager
 def _drift_correction(network: Any, task: TrainingTask, model: ModelBlob) -> Iterator[None]:
-    """Add FedProx's or SCAFFOLD's term to each weight's regularizer until the block ends, which all backends honour."""
+    """Add FedProx's or SCAFFOLD's loss term to each Keras weight's regularizer during the `with` block.
+
+    A regularizer is used because it works with every Keras backend.
+    """
     ops = keras_3().ops
 
     def term(own: Any, first: Array, correction: Any, now: Any) -> Any:

@@ -46,7 +46,7 @@ class ModelDescription:
     task: Mapping[str, Any] = field(default_factory=dict)
 
     def to_spec(self, blob: HasDigest) -> dict[str, Any]:
-        """Return the `model` part of a task, given where the initial weights were put."""
+        """Return the `model` field of a task specification, with the digest and size of the initial weights' blob."""
         return {
             "kind": self.kind,
             "architecture": self.architecture,
@@ -56,7 +56,7 @@ class ModelDescription:
         }
 
     def encoded(self) -> tuple[dict[str, Any], bytes]:
-        """Return the `model` part of a task, and the blob with the initial weights."""
+        """Serialise the initial weights; return the `model` field of a task specification, and the weights' blob."""
         blob = encode(self.initial)
         about = {"kind": self.kind, "architecture": self.architecture, "loss": self.loss}
         return about | {"initial": digest(blob), "size": len(blob)}, blob

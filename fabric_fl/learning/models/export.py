@@ -46,7 +46,7 @@ _KERAS_OPTIMIZERS |= {"adagrad": "Adagrad", "rmsprop": "RMSprop"}
 def to_keras(task: Task, model: ModelBlob) -> Any:
     """Return a `tf.keras.Model` with the committed weights, not compiled.
 
-    Where the task says what the columns of a table mean, the model takes their values by name.
+    If the task has a table schema, the model takes the columns' values by name, and includes their preprocessing.
 
     Raises:
         ModelError: Keras has no layers for such a model.
@@ -88,9 +88,9 @@ def _compile(task: Task, model: Any, keras: Any) -> None:
 
 
 def save_keras(place: Path, task: Task, _number: int, model: ModelBlob, _state: StateBlob | None) -> Path:
-    """Write a committed model as a plain Keras model; Keras goes by how the file's name ends.
+    """Save a committed model as a Keras file at `place`, and return that path. The file's suffix decides the format.
 
-    If Keras 3 is installed, it writes the file for a Keras task without a table schema, because no file with attention
+    For a Keras task without a table schema, Keras 3 writes the file if it is installed, because no file with attention
     layers opens in both Keras 2 and Keras 3.
     """
     if task.model.kind == KIND and task.data is None and has_keras_3():
@@ -102,7 +102,10 @@ def save_keras(place: Path, task: Task, _number: int, model: ModelBlob, _state: 
 
 
 def make_portable(place: Path) -> None:
-    """Write a saved model's configuration so that Keras 3 opens it, too: the weights stay as they are."""
+    """Rewrite the configuration inside a `.keras` file from Keras 2.14 so that Keras 3 can load the file too.
+
+    The weights are not changed.
+    """
     with zipfile.ZipFile(place) as saved:
         parts = {part.filename: saved.read(part) for part in saved.infolist()}
     parts["config.json"] = json.dumps(portable_config(json.loads(parts["config.json"]))).encode()

@@ -103,7 +103,10 @@ def can_predict(task: Mapping[str, Any]) -> bool:
 
 
 def example_record(task: Mapping[str, Any]) -> dict[str, object]:
-    """Return an invented record that the task's model takes, with each number's mean and the commonest words."""
+    """Return a sample input for a task's model: each numeric column's mean and each other column's commonest value.
+
+    The result is empty if the task has no table schema.
+    """
     terms = DataSpec.from_text(task["data"]) if task.get("data") else None
     return {} if terms is None else {column.name: _typical_value(terms, column) for column in terms.schema.features}
 

@@ -97,7 +97,10 @@ def predict_table(
 
 
 def takes_arrays(task: TrainingTask, records: Any) -> bool:
-    """Return whether to predict from raw feature arrays: the task has no schema, and `records` is not a table."""
+    """Return whether `records` is to be taken as raw feature arrays for prediction, instead of as a table.
+
+    This holds if the task has no schema, its kind of model accepts arrays, and `records` is no dict, path or cursor.
+    """
     is_table = isinstance(records, Mapping | str | os.PathLike) or hasattr(records, "fetchmany")
     return task.data is None and not is_table and bool(kind_of(task.kind).arrays)
 

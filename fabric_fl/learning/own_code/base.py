@@ -54,7 +54,7 @@ class OwnCodeTrainer(ABC):
         """Check the user's model against the task's; return whether it supports FedProx's or SCAFFOLD's loss term."""
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Check the model and what `evaluate` returns, before any other organisation waits for this one."""
+        """Check before the first round that the user's model and the result of their `evaluate` suit the task."""
         if not self._has_penalty(model) and task.algorithm is not None:
             raise ModelError(
                 f"{task.id} trains with {task.algorithm}, for which `fit` needs `job.penalty()`, and only the `fit` of "
@@ -100,7 +100,9 @@ class OwnCodeTrainer(ABC):
         return TrainResult(Tensors(dict(zip(names, delta, strict=True))), count)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Return the loss, the accuracy and the metrics that the task names. Others stay in the private folder.
+        """Run the user's `evaluate` on a model, and return the loss, the accuracy and the metrics that the task names.
+
+        Any other metrics are not published, but recorded in the organisation's private folder.
 
         Raises:
             DataError: There are no held-out data (FL-DATA-HOLDOUT).
@@ -150,9 +152,9 @@ class OwnCodeTrainer(ABC):
             )
 
     def _require_change(self, task: TrainingTask, delta: Sequence[Array], caller: str) -> None:
-        """Raise TrainerError if the user's `fit` has changed no trained weight in this or any earlier round.
+        """Raise TrainerError if the user's `fit` has never changed a trained weight, in this round or an earlier one.
 
-        A later round without change is allowed, because `fit` may keep its best epoch.
+        Once it has, a round without change is allowed, because `fit` may keep its best epoch.
         """
         statistics = set(self._architecture.statistics)
         trained = [array for place, array in enumerate(delta) if place not in statistics] or delta

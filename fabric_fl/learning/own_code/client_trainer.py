@@ -123,7 +123,10 @@ class ClientTrainer(OwnCodeTrainer):
         return returned[0], returned[1], returned[2]
 
     def _local_array_at(self, place: int) -> Array:
-        """Return the client's parameter at an index that is never sent, initialising it on first use."""
+        """Return the array at index `place` of a Flower-style client's parameters, one that is never sent in updates.
+
+        On first use, its values come from the task's record, or else from the client's `get_parameters`.
+        """
         if place not in self._local:
             unsent = self._unsent[place]
             self._local[place] = (
@@ -132,7 +135,10 @@ class ClientTrainer(OwnCodeTrainer):
         return self._local[place]
 
     def _parameter_from_client(self, place: int) -> Array:
-        """Return one array of the client's `get_parameters`, for a local parameter whose values the task lacks."""
+        """Return the array at index `place` of the Flower-style client's `get_parameters`.
+
+        This initialises an array that is never sent in updates, if the task's record does not hold its values.
+        """
         with self.site.calling("get_parameters"):
             own = self._client.get_parameters({}) if hasattr(self._client, "get_parameters") else []
         if not 0 <= place < len(own):

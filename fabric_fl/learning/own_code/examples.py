@@ -54,7 +54,10 @@ def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:
 
 
 def _candidate_counts(data: Any) -> list[int]:
-    """Return the numbers of examples that the data can mean, the most likely first."""
+    """Return the possible numbers of examples in `data`, the most likely first; empty if they cannot be counted.
+
+    There can be several, because a list may hold either the examples or parallel arrays, such as features and labels.
+    """
     if _is_scalar(data):
         return []
     if isinstance(data, tuple | Mapping):
@@ -102,7 +105,10 @@ def _count_tf_dataset(dataset: Any) -> list[int]:
 
 
 def _was_batched(dataset: Any) -> bool:
-    """Return whether a step of the pipeline makes batches. With `drop_remainder`, their shapes do not show it."""
+    """Return whether a `tf.data.Dataset` yields batches, judged by the steps of its pipeline.
+
+    With `drop_remainder`, the elements' shapes do not show whether they are batches.
+    """
     name = type(dataset).__name__.lower()
     return "unbatch" not in name if "batch" in name else any(map(_was_batched, dataset._inputs()))
 

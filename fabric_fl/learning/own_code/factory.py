@@ -16,7 +16,7 @@ _OPTIONS = ("model", "fit", "evaluate", "examples", "client")
 
 
 def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: Mapping[str, Any]) -> OwnCodeTrainer:
-    """Return the trainer that calls an organisation's functions, or its client.
+    """Return a trainer that calls the user's `fit` and `evaluate`, or the Flower-style `client` in the options.
 
     Raises:
         OptionError: An argument is unknown, missing, or would have no effect.

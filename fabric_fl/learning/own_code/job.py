@@ -45,7 +45,10 @@ class Job:
 
     @classmethod
     def of(cls, task: TrainingTask, seed: int, device: Any = None, **own: Any) -> Self:
-        """Return the job for a task's present round. `own` has the fields that the task does not decide."""
+        """Build the `job` argument for the user's `fit`, with the task's training settings for the current round.
+
+        `own` has the remaining fields of `Job`, which come from the organisation, such as `data`.
+        """
         settings = settings_of(task.optimizer, task.settings)
         fixed = (task.epochs, float(task.learning_rate), task.batch_size, task.optimizer)
         return cls(*fixed, seed, device, settings, task.round, **own)

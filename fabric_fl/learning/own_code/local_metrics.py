@@ -28,7 +28,9 @@ class LocalMetrics:
         self._newest: dict[str, float] = {}
 
     def log(self, number: int, /, **numbers: Any) -> None:
-        """Record metrics of training the `number`-th model. A later value replaces an earlier one.
+        """Show and store locally the training metrics that the user's `fit` passes to `job.log` for model `number`.
+
+        A later value of a metric replaces an earlier one.
 
         Raises:
             TrainerError: A value is not a single number.
@@ -44,7 +46,7 @@ class LocalMetrics:
         self._append_entry({"model": number, "metrics": metrics})
 
     def note_update(self, number: int) -> None:
-        """Record that training the `number`-th model has changed the weights."""
+        """Record locally that the user's `fit` changed the weights while training model `number`, for `has_update`."""
         self._append_entry({"update": number})
 
     def has_update(self) -> bool:
@@ -93,7 +95,7 @@ class LocalMetrics:
 
 
 def numbers_in(values: Mapping[Any, Any]) -> dict[str, float]:
-    """Return the values that are single numbers, of any library, by name."""
+    """Return the entries of a mapping that are scalars, such as numbers or one-element tensors, converted to floats."""
     numbers = {}
     for name, value in values.items():
         if not isinstance(value, str | bytes):

@@ -131,11 +131,11 @@ def save_arrays(place: Path, task: Task, _number: int, model: ModelBlob, _state:
 
 
 def _describe_unsent_arrays(weights: Weights) -> Iterator[Unsent]:
-    """Yield a description of each of a model's arrays that is not sent in updates: tied weights and local arrays.
+    """Yield a description, for the task's record, of each tied weight and each local array, such as an integer counter.
 
-    The ledger keeps these values for ever, and a model's counters and tables may come from the creator's records. So
-    the values are listed only if the model is a plain list of arrays, as a `client` exchanges them. For any other
-    model, a counter begins at 0.
+    Such arrays are not sent in updates. The ledger keeps the description for ever, and a model's counters and lookup
+    tables may come from the creator's data. So their values are included only if the model is a plain list of arrays,
+    as a Flower-style `client` exchanges them. For any other model, a counter begins at 0.
     """
     is_list = isinstance(weights.model, list | tuple) and all(hasattr(item, "dtype") for item in weights.model)
     sent = {id(part.value): place for place, part in enumerate(weights.sent)}

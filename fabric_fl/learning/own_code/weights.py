@@ -76,7 +76,10 @@ class Weights(ABC):
         """Call the user's `fit`, and return the trained values of the weights that are sent. Shapes are unchecked."""
 
     def require_algorithm(self, examples: int) -> None:  # noqa: B027 - Without a penalty, there is no algorithm.
-        """Raise an error if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD."""
+        """Raise an error if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD.
+
+        This default does nothing. Subclasses that support these algorithms override it.
+        """
 
     def copy(self) -> Any:
         """Return an independent copy of the model. It raises whatever the library raises."""
@@ -127,7 +130,7 @@ class Weights(ABC):
 
     @contextmanager
     def _restoring_frozen(self, assign: Callable[[Any, Array], object]) -> Iterator[None]:
-        """Undo what a block does to frozen weights, which would otherwise differ between organisations."""
+        """Restore the frozen weights after the `with` block, so that they stay the same in all organisations."""
         before = [(part.value, self.array(part.value).copy()) for part in self.parts if part.role is Role.FROZEN]
         try:
             yield

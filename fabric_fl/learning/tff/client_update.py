@@ -222,7 +222,7 @@ def descend(variables: Sequence[Any], gradients: Sequence[Any], learning_rate: A
 
 
 def hyper_parameters(task: TrainingTask) -> dict[str, np.float32]:
-    """Return the optimizer's parameters, as TFF carries them from round to round: float32 each, by their names."""
+    """Return the task optimizer's hyperparameters, such as the learning rate, as float32 values by their TFF names."""
     optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
     state = optimizer.initialize(tensorflow().TensorSpec((), np.float32))
     return {name: np.float32(value) for name, value in optimizer.get_hparams(state).items()}
@@ -238,9 +238,9 @@ def generator_states(seed: int, client: int, count: int) -> Array:
 
 
 def make_repeatable(keras_model: Any) -> None:
-    """Make a new model use stateful random generators, which `ClientUpdate` can reset.
+    """Give a new Keras model's random layers stateful generators, which can be reset to make training reproducible.
 
-    Keras has a switch for it, which would hold for every model that this process makes.
+    Keras's own switch for this is not used, because it would affect every model that this process builds.
     """
     for source in random_sources(keras_model):
         source._rng_type, source._built = source.RNG_STATEFUL, False
@@ -248,7 +248,7 @@ def make_repeatable(keras_model: Any) -> None:
 
 
 def random_sources(keras_model: Any) -> list[Any]:
-    """Return the sources of the layers that draw random numbers in training, such as dropout and noise."""
+    """Return the random generators of a Keras model's layers that draw random numbers, such as dropout and noise."""
     sources = (getattr(layer, "_random_generator", None) for layer in keras_model._flatten_layers())
     return [source for source in sources if source is not None and source._built]
 

@@ -74,7 +74,7 @@ class Clients:
         return Clients({name: self._read[name].only(part) for name, part in kept if part.any()}, self._class_weight)
 
     def split(self, share: HoldoutFraction) -> tuple[Clients, Clients]:
-        """Return the examples to train on, and the share of them that is held out."""
+        """Split each local client's examples by the holdout fraction `share`; return (training data, held-out data)."""
         return self._training_or_holdout_part(share, is_held_out=False), self._training_or_holdout_part(
             share, is_held_out=True
         )
@@ -82,7 +82,9 @@ class Clients:
     def fit(
         self, input_shape: tuple[int | None, ...], max_examples: int | None, private: Path | None = None
     ) -> dict[str, Examples]:
-        """Return every client's examples, for a model that takes features of this shape.
+        """Read each local client's data, check them against the model's input shape, and return the examples by client.
+
+        Nothing is trained. Class weights, if any, are applied to the examples.
 
         Args:
             input_shape: Shape of one input of the model.
@@ -127,7 +129,10 @@ class Clients:
         return True
 
     def warn_of_batches(self, size: int) -> None:
-        """Warn if datasets have batches of another size than the task, after `fit`."""
+        """Warn if a local client's `tf.data.Dataset` has a batch size other than the task's `size`.
+
+        The batch sizes are known only after `fit` has read the data sets.
+        """
         own = {dataset.batch_size for dataset in self._datasets.values()} - {None, size}
         if own:
             logger.warning(
@@ -167,9 +172,9 @@ class Clients:
         return None
 
     def _require_same_examples(self, name: str, first: Examples) -> None:
-        """Raise DataError if a data set gives different examples at each reading, so that none can be held out.
+        """Raise DataError if a data set gives different examples each time it is read, as with random augmentation.
 
-        Otherwise, altered copies of held-out examples would be trained on.
+        No fraction of such a data set can be held out, because altered copies of held-out examples would be trained on.
         """
         if not self._datasets[name].can_vary:
             return
@@ -203,7 +208,7 @@ def client_seed(seed: int, name: str) -> int:
 
 @contextmanager
 def naming_client(name: str) -> Iterator[None]:
-    """Name the client in an error about its data, if there are several."""
+    """Prefix any DataError from the `with` block with the local client's name, if the data have named clients."""
     try:
         yield
     except DataError as error:

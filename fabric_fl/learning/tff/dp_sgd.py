@@ -197,9 +197,10 @@ class DPSGDRunner:
 
 
 def kernel_layers(keras_model: Any) -> list[Any]:
-    """Return the trainable layers if gradients can be clipped in one pass per batch; otherwise an empty list.
+    """Return a Keras model's trainable layers if DP-SGD can clip their gradients in one pass per batch; otherwise [].
 
-    They are dense layers and convolutions, each is called once, and nothing is added to the loss.
+    This requires that they are all dense layers or convolutions, that each is called once, and that the model adds no
+    regularisation term to the loss.
     """
     layers = [layer for layer in keras_model.layers if layer.trainable_variables]
     is_per_record = all(type(layer).__name__ in PER_RECORD_LAYERS for layer in keras_model.layers)

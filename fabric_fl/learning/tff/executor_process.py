@@ -82,7 +82,10 @@ def end() -> None:
 
 
 def _compile_once(computation: Any) -> Any:
-    """Compile a computation, or wait for the thread that does. TFF's own cache is for one context."""
+    """Compile a TFF computation under a lock, so that threads wait for one compilation instead of repeating it.
+
+    TFF's own cache of compiled computations serves only one execution context.
+    """
     with _compiling:
         return _compiled_quietly(computation)
 

@@ -52,7 +52,7 @@ class Interface:
         return self.label_dtype.kind == "i"
 
     def spec(self, *, weighted: bool = False) -> Any:
-        """Return the pair of `tf.TensorSpec` that TFF calls a model's input spec; with weights, one more."""
+        """Return the model's input spec for TFF: a `tf.TensorSpec` each for features, labels and any sample weights."""
         tf = tensorflow()
         return (
             tf.TensorSpec((None, *self.input_shape), self.input_dtype),
@@ -120,7 +120,7 @@ class Streamed:
 
     @property
     def features(self) -> StreamedFeatures:
-        """Return the features as an array of which slices can be taken."""
+        """An array-like view of the examples' features, which loads only the slices that are taken from it."""
         return StreamedFeatures(self)
 
     def labels(self) -> Array:
@@ -143,7 +143,7 @@ class StreamedFeatures:
 
 
 def mask_of(outputs: Any) -> Any:
-    """Return which steps of a Keras model's outputs count, `[n, steps]`; None if it masks none."""
+    """Return the Keras mask of a sequence model's outputs, `[n, steps]`, False for padding; None without one."""
     return getattr(outputs, "_keras_mask", None)
 
 

@@ -103,10 +103,12 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
 
 
 def _with_constant_normalisations(architecture: str, model: Any) -> tuple[str, set[int]]:
-    """Turn the mean and variance that `Normalization` layers hold as weights into settings: they are not trained.
+    """Write the mean and variance of a Keras model's `Normalization` layers into its architecture JSON, as constants.
+
+    Keras holds these values as weights, but they are not trained.
 
     Returns:
-        The architecture, and the `id` of each weight that became a setting.
+        The architecture, and the `id` of each weight that became a constant.
     """
     held = {
         layer.name: layer
@@ -144,7 +146,10 @@ def _in_order_of(built: Any, named: list[tuple[str, Any]]) -> list[tuple[str, An
 
 
 def paired_weights(model: Any, rebuilt: Any) -> dict[str, tuple[Any, Any]]:
-    """Return each weight of a model that its task holds, with the same weight of the rebuilt model, by name."""
+    """Pair each weight of the user's Keras model with its counterpart in the model rebuilt from the task, by name.
+
+    The weights of `Normalization` layers are omitted, because a task stores them as constants.
+    """
     normalisations = (layer for layer in model._flatten_layers() if type(layer).__name__ == "Normalization")
     constants = {id(variable) for layer in normalisations for variable in layer.weights}
     named = _in_order_of(rebuilt, [(_weight_name(own), own) for own in model.weights if id(own) not in constants])

@@ -43,9 +43,9 @@ class DatasetGraph:
         )
 
     def with_seed(self, seed: int) -> Any:
-        """Return the dataset with all of TensorFlow's random choices following from a seed.
+        """Return the `tf.data.Dataset` with its shuffling and other random operations determined by `seed`.
 
-        Python's own random numbers, in a generator or a `numpy_function`, are out of reach.
+        Random numbers drawn by Python code, in a generator or a `numpy_function`, are not affected.
         """
         graph = _graph_of(self._dataset) if self._draws else None  # it holds a copy of the data, so it is not kept
         if graph is None:
@@ -68,7 +68,7 @@ def _graph_of(dataset: Any) -> Any:
 
 
 def _inner_nodes(graph: Any) -> Iterator[Any]:
-    """Yield the operations of the functions that the dataset calls, in an order that their names do not affect."""
+    """Yield the nodes of all functions in a `tf.data` graph, such as those given to `map`, in the order of tracing."""
     for function in sorted(graph.library.function, key=lambda function: _trace_number(function.signature.name)):
         yield from function.node_def
 
@@ -88,7 +88,7 @@ def _is_random(node: Any) -> bool:
 
 
 def _repeats_for_ever(graph: Any) -> bool:
-    """Return whether a `repeat()` without a count leads to the dataset's end with no `take` in between."""
+    """Return whether a `tf.data` pipeline is endless: it has a `repeat()` without a count, and no later `take`."""
     nodes = {node.name: node for node in graph.node}
     waiting = [node for node in graph.node if node.op == "_Retval"]
     while waiting:

@@ -13,7 +13,10 @@ from fabric_fl.learning.trainer import TrainingTask
 
 
 def without_state(architecture: str) -> str | None:
-    """Return the architecture for scoring, where each example starts from an empty state; None if it has no state."""
+    """Return a Keras architecture with `stateful` turned off and any batch size allowed; None if no layer is stateful.
+
+    This variant is used for evaluation, where each example starts from an empty recurrent state.
+    """
     with_state = []
 
     def changed(settings: dict[str, Any]) -> dict[str, Any]:
@@ -29,7 +32,7 @@ def without_state(architecture: str) -> str | None:
 
 
 def _any_batch(shape: Any) -> Any:
-    """Return a shape with an open first axis. Keras writes shapes as lists, or as objects with `items`."""
+    """Return a serialised Keras shape with its batch size set to None. The shape is a list, or a dict with `items`."""
     return {**shape, "items": _any_batch(shape["items"])} if isinstance(shape, dict) else [None, *shape[1:]]
 
 

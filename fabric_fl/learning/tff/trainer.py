@@ -73,9 +73,10 @@ _building = threading.Lock()
 
 
 def _shared_if_possible(task: TrainingTask, model: ModelBlob) -> _TaskModel:
-    """Return the task's Keras model, shared by all trainers in this process if TFF's executor can train it.
+    """Return the task's Keras model, from a cache for all trainers in this process if TFF's executor can train it.
 
-    Tracing a model takes longer than many rounds of scoring. Training in this process needs separate variables.
+    Caching saves tracing the model, which takes longer than many rounds of scoring. A model that is trained in this
+    process instead is not cached, because each trainer then needs separate variables.
     """
     with _building:
         built = _shared.get((task.setup, model.layout)) or _TaskModel(task, model)
@@ -166,7 +167,11 @@ class TFFTrainer(BaseTrainer):
         return int(self._data.count)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Train every local client from these weights. The same arguments give the same bits, unless there is noise."""
+        """Train on each local client's data, and return the mean of their updates, weighted by numbers of examples.
+
+        A local client is one of the data sets into which the organisation has divided its data. Without
+        differential-privacy noise, equal arguments give bit-identical results.
+        """
         with self._lock:
             prepared = self._for_round(task, model, seed)
             weights = model.tensors.arrays()
@@ -320,7 +325,7 @@ class TFFTrainer(BaseTrainer):
 def _as_tensors(
     clients: Mapping[str, Examples], interface: Interface, *, streamed: bool, for_executor: bool
 ) -> _Tensors:
-    """Pair each client's examples with the form that training takes: tensors, numpy arrays or a stream."""
+    """Return, by local client, its examples and their conversion for training: tensors, numpy arrays or a stream."""
     tensors: dict[str, tuple[Examples, tuple[Any, ...] | Streamed]] = {}
     for name, examples in clients.items():
         with naming_client(name):
@@ -343,7 +348,7 @@ def _require_whole_batches(clients: Mapping[str, Examples], task: TrainingTask) 
 
 
 def _needs_streaming(interface: Interface, clients: Collection[Examples]) -> bool:
-    """Return whether the examples would take more than a quarter of the memory as the model takes them."""
+    """Return whether the features, in the model's input type, would take more than a quarter of the memory."""
     each = interface.input_dtype.itemsize
     size = sum(each * int(np.prod(examples.x.shape, dtype=np.int64)) for examples in clients)
     return size > memory() // 4

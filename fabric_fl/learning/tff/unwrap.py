@@ -27,7 +27,9 @@ def is_from(thing: Any, *packages: str) -> bool:
 
 
 def unwrapped(model: Any) -> Unwrapped:
-    """Return the model behind a function that makes one, a `model_fn` or the result of `from_keras_model`.
+    """Return the underlying model, given a model, a function that builds one, or a result of TFF's `from_keras_model`.
+
+    The loss and metrics of a TensorFlow Federated wrapper are returned with its Keras model.
 
     Raises:
         ModelError: The argument is another kind of TensorFlow Federated object, from which no architecture can be read.

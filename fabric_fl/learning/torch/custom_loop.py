@@ -85,7 +85,8 @@ class Penalty:
     def misuse(self, examples: int) -> TrainerError | None:
         """Return an error if the user's `fit` trained in a way that breaks FedProx or SCAFFOLD; otherwise None.
 
-        SCAFFOLD divides by the steps and the rate that the task implies, which must be the same for all organisations.
+        SCAFFOLD divides updates by the number of steps and the learning rate that follow from the task's settings. So
+        every organisation's `fit` has to keep to these settings.
         """
         task = self._task
         if self._was_untrained and self._have_weights_changed():
@@ -110,6 +111,7 @@ class Penalty:
         return None
 
     def _have_weights_changed(self) -> bool:
+        """Return whether any of the module's weights differs from the global model with which the round began."""
         return not all(now.to(first).equal(first) for now, first, _ in self._terms)
 
 
@@ -188,7 +190,7 @@ def _with_schedules(optimizer: Any) -> list[Any]:
 
 
 def _take_weights(net: Any, returned: Any) -> None:
-    """Copy the weights of the module that `fit` has returned, such as a copy of its best epoch."""
+    """Copy into `net` the weights of the module that the user's `fit` returned, such as a copy of its best epoch."""
     own = {part.data_ptr() for part in net.parameters()}
     if any(part.data_ptr() in own for part in returned.parameters()):  # It is a wrapper, such as DataParallel.
         return

@@ -108,7 +108,7 @@ class TorchData:
             yield batch
 
     def parts(self) -> Iterator[tuple[Array, Array]]:
-        """Yield features and labels of all examples in their order, some at a time.
+        """Yield all examples in order, as chunks of (features, labels), so that they can be hashed.
 
         An example from a `Dataset` or `DataLoader` is yielded as one row with the bytes of all its tensors, and the
         label 0.
@@ -147,7 +147,7 @@ class TorchData:
         return self._examples.x, self._examples.y
 
     def split(self, share: HoldoutFraction) -> tuple[TorchData | None, TorchData | None]:
-        """Return the examples to train on and those that are held out; None for an empty side.
+        """Split the examples into (training data, held-out data); a part without examples is None.
 
         In a data set, an example's position decides whether it is held out, because random augmentation may change its
         content at each reading.
@@ -198,7 +198,7 @@ class TorchData:
         return batches
 
     def first_non_finite(self) -> int | None:
-        """Return the number of the first example with NaN or infinity in it; None where there is none."""
+        """Return the index of the first example that contains NaN or infinity; None if all examples are finite."""
         if self._examples is not None:
             return None  # Arrays were checked when they were given.
         for number, batch in enumerate(self.batches([np.array([index]) for index in range(len(self))])):

@@ -60,7 +60,7 @@ class RankGroup:
         self._broadcast(b"" if task.correction is None else encode(ModelBlob(task.correction.astype(np.float32))))
 
     def follow(self, train: Callable[[TrainingTask, ModelBlob, int], object]) -> None:
-        """Train whatever rank 0 asks for, until it releases this rank."""
+        """In a further `torchrun` process, call `train` for each round that rank 0 broadcasts, until training ends."""
         while request := self._broadcast():
             facts, seed = json.loads(request)
             facts |= {"metrics": tuple(facts["metrics"]), "settings": tuple(map(tuple, facts["settings"]))}
@@ -93,15 +93,15 @@ class RankGroup:
 
 
 def rank_group_for(name: str) -> RankGroup | None:
-    """Return the group of all ranks if each of them asks for it under this name within a minute; otherwise None.
+    """Return a `RankGroup` of all `torchrun` processes if all call this with `name` within a minute; otherwise None.
 
-    The ranks form no group if each belongs to a different organisation, or if the program coordinates them itself.
+    The processes form no group if each belongs to a different organisation, or if the user's program coordinates them.
     """
     return RankGroup() if world_size() > 1 and _have_all_ranks_arrived(name) else None
 
 
 def _have_all_ranks_arrived(name: str) -> bool:
-    """Wait up to a minute for all `torchrun` processes to arrive under this name, and return whether they did."""
+    """Wait up to a minute at the barrier `name` for all `torchrun` processes, and return whether they all arrived."""
     distributed = pytorch().distributed
     if distributed.is_initialized():
         store = distributed.distributed_c10d._get_default_store()

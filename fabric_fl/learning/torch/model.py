@@ -92,7 +92,7 @@ class TaskModule:
         self._kept = {name: buffer.detach().clone() for name, buffer in net.named_buffers()}
 
     def parts(self) -> list[tuple[str, Any]]:
-        """Return (name, tensor) for the trained parameters and running statistics, which updates hold, in order."""
+        """Return (name, tensor) for each tensor sent in updates: trained parameters, then running statistics."""
         parameters = [(name, part) for name, part in self.net.named_parameters() if name in self._trained]
         return parameters + [
             (_join_dotted_name(prefix, name), getattr(layer, name))
@@ -152,7 +152,7 @@ class TaskModule:
                 layer.eval()
 
     def frozen(self) -> Iterator[tuple[str, Any]]:
-        """Yield parameters that are not trained and the buffers of layers that do not learn, by name, sorted.
+        """Yield (name, tensor) for the module's untrained parameters and its frozen layers' buffers, sorted by name.
 
         Buffers that are not in the `state_dict`, and the `num_batches_tracked` of normalisation layers, are omitted.
         """
@@ -214,10 +214,10 @@ class TaskModule:
                 ) from error
 
     def require(self, recipe: Recipe, layout: Layout) -> None:
-        """Raise ModelError unless this PyTorch module has the task's tensors, frozen weights and test outputs.
+        """Check that this PyTorch module matches the task's in tensor names, shapes, frozen weights and test outputs.
 
         Raises:
-            ModelError: Names, shapes, frozen weights or answers differ (FL-MODEL-SHAPE), with the first difference.
+            ModelError: One of these differs (FL-MODEL-SHAPE). The message names the first difference.
         """
         own = self.layout
         if own != layout:
@@ -272,9 +272,10 @@ def _precision(net: Any) -> Any:
 
 
 def trained_patterns(net: Any) -> tuple[str, ...]:
-    """Return glob patterns for the names of the parameters that require gradients, for a task's `trained`.
+    """Return glob patterns that match the parameters which require gradients, for the task's list `trained`.
 
-    The result is empty if the default applies.
+    The result is empty if the task needs no list: all parameters are trained, or only the LoRA adapters are. A module
+    that is wholly frozen also gives an empty result.
     """
     named = dict(unwrapped(net).named_parameters())
     plain = {_own_name(name): part.requires_grad for name, part in named.items() if "lora_" not in name}
@@ -335,9 +336,10 @@ def build_module(recipe: Recipe, allow: Collection[str] = ()) -> Any:
 
 
 def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
-    """Return a task's module with a committed model's weights: `net`, or one that its factory makes.
+    """Load a committed model's weights into the task's PyTorch module, and return the module in eval mode.
 
-    Adapters are merged into their layers.
+    The module is `net` if given, and is otherwise built by the factory function that the task names. LoRA adapters are
+    merged into their layers.
 
     Raises:
         ModelError: The task's factory is not allowed, or builds a different module from the creator's.
@@ -533,7 +535,7 @@ def _matches_trained_patterns(name: str, recipe: Recipe) -> bool:
 
 
 def _own_name(name: str) -> str:
-    """Return a parameter's name as it was before its layer got an adapter."""
+    """Return a PyTorch parameter's name without the `base_layer.` that PEFT inserts when it adds a LoRA adapter."""
     return name.replace("base_layer.", "")
 
 
@@ -547,7 +549,7 @@ def _running_statistic_names(layer: Any) -> tuple[str, ...]:
 
 
 def _fixed_weight(name: str, shape: tuple[int, ...], place: int) -> Array:
-    """Return fixed values for a trained tensor, of about the size that a trained module has."""
+    """Return reproducible test values for a PyTorch tensor, of realistic magnitude, for comparing modules' outputs."""
     numbers = fixed_numbers(shape, place)
     if len(shape) > 1:
         return np.asarray(numbers * (6.0 / max(1, prod(shape[1:]))) ** 0.5, np.float32)

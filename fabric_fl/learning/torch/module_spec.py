@@ -120,7 +120,8 @@ class Recipe:
         """Raise ModelError unless the organisation has allowed importing the function that builds the module.
 
         Args:
-            allow: Whole names of factories that may be imported, besides those that `allowing` names.
+            allow: Full names (`module:function`) of functions that may be imported, in addition to those allowed by an
+                enclosing `with allowing(…)`.
 
         Raises:
             ModelError: The function is not allowed (FL-MODEL-UNSAFE), or the task names none.

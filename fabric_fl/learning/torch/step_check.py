@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 def require_same_training(
     net: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any]
 ) -> None:
-    """Raise ModelError if a training step with the user's PyTorch objects differs from one with the task's copies.
+    """Check that a task will train like the user's PyTorch module, loss and optimizer, by comparing trial steps.
 
     The user's objects are not changed.
 
@@ -35,8 +35,8 @@ def require_same_training(
         net: The user's module.
         loss: The user's loss, in any form.
         optimizer: The user's optimizer, in any form; None if there is none.
-        described: The module as the task has it.
-        fields: The optimizer as the task has it.
+        described: The task's description of the module.
+        fields: The task's fields that describe the optimizer.
 
     Raises:
         ModelError: The weights differ after a step.
@@ -121,7 +121,7 @@ def _weights_after_training(parts: Sequence[Any], train: Callable[[], object], s
 
 
 def _take_synthetic_steps(parts: Sequence[Any], make: Callable[[], Any], factor: float) -> None:
-    """Let a new optimizer take two steps with made-up gradients."""
+    """Apply two made-up gradients with a new PyTorch optimizer, so that its effect can be compared with another's."""
     optimizer = make()
     for step in range(2):
         for part in parts:
@@ -130,7 +130,7 @@ def _take_synthetic_steps(parts: Sequence[Any], make: Callable[[], Any], factor:
 
 
 def _unused_copy(optimizer: Any) -> Any:
-    """Return an optimizer like the user's before its first step, with what was added to it after its creation."""
+    """Return a copy of the user's PyTorch optimizer with its state reset, keeping any attributes set on it later."""
     groups = [dict(group) for group in optimizer.param_groups]
     copy = type(optimizer)(groups)
     vars(copy).update(vars(optimizer) | {"state": defaultdict(dict, copy.state), "param_groups": groups})
@@ -144,7 +144,7 @@ def _task_optimizer(fields: Mapping[str, Any], parts: Sequence[Any]) -> Any:
 
 
 def _step(net: Any, parts: Sequence[Any], x: Any, name: str, loss: Callable[[Any, Any], Any]) -> None:
-    """Take a step of plain gradient descent, with the random layers turned off."""
+    """Take one trial SGD step on a PyTorch module in eval mode, with made-up labels and a learning rate of 1."""
     pytorch().default_generator.manual_seed(0)  # for what is random even in `eval`
     outputs = outputs_of(net.eval()(x)).float()
     outputs = outputs / (1 + outputs.detach().abs().max())  # Libraries cut off extreme probabilities differently.

@@ -301,7 +301,7 @@ class TorchTrainer(BaseTrainer):
             optimizer.step()
 
     def _run_own_loop(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
-        """Call the organisation's own loop, and restore frozen parameters that it may have changed."""
+        """Train with the user's `fit` instead of the built-in loop, then restore the frozen parameters."""
         assert self._fit is not None
         torch = pytorch()
         frozen = [(name, part.detach().clone()) for name, part in module.frozen()]
@@ -459,7 +459,10 @@ def _reporting_out_of_memory() -> Iterator[None]:
 
 
 def _device(given: Any) -> Any:
-    """Return the device that is named; by default a GPU if there is one, under `torchrun` that of this rank."""
+    """Return the `torch.device` to train on: the one given, or else a GPU if there is one, or else the CPU.
+
+    Under `torchrun`, the default GPU is the one with this process's local rank.
+    """
     torch = pytorch()
     if given is None and (accelerator := getattr(torch, "accelerator", None)) and accelerator.is_available():
         index = int(os.environ["LOCAL_RANK"]) if "LOCAL_RANK" in os.environ else None

@@ -66,7 +66,7 @@ class Directory:
         return self.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the file metadata that a blob had when its digest was last verified; None if it never was.
+        """Return the file metadata that a blob had when this object last verified its digest; None if it has not.
 
         While the metadata stays the same, a reader need not hash the file again.
         """

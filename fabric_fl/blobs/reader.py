@@ -90,7 +90,7 @@ class BlobReader:
     def verified(self, digest: str) -> Fingerprint | None:
         """Return the file metadata that this organisation's copy of a blob had when its digest was last verified.
 
-        While the metadata stays the same, a reader need not hash the file again. None means that it was never verified.
+        While the metadata stays the same, a reader need not hash the file again. None means that none is remembered.
         """
         return self._own.verified(digest)
 

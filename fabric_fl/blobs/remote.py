@@ -130,7 +130,7 @@ class Remote:
         return self._copies.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the file metadata that a blob's cached copy had when its digest was last verified; None if never.
+        """Return the file metadata that a blob's cached copy had when its digest was last verified; None if unknown.
 
         While the metadata stays the same, a reader need not hash the file again.
         """

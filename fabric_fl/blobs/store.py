@@ -164,7 +164,7 @@ class BlobStore:
         return self._place.held(_require_digest(digest), size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the file metadata that a blob's local file had when its digest was last verified; None if never.
+        """Return the file metadata that a blob's local file had when its digest was last verified; None if unknown.
 
         While the metadata stays the same, a reader need not hash the file again.
         """

@@ -213,7 +213,7 @@ class OptionalMethods(Protocol):
         """
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
-        """Return whether `train` would return immediately, so that the caller can do other work until it would.
+        """Return whether `train` would return immediately. If not, the caller can do other work meanwhile.
 
         Without a seed, the question is about `check` and `num_examples` instead. An implementation that returns False
         starts the work in the background, and is called again later. Without this method the organisation does nothing

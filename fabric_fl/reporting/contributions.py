@@ -219,7 +219,10 @@ def _mean_shares(_task: Task, settlements: Iterable[Settlement]) -> Iterator[Map
 
 
 def _trains(task: Task) -> bool:
-    """Return whether a task trains a predictive model, as opposed to being a statistical analysis."""
+    """Return whether a task trains a predictive model, as opposed to being a statistical analysis.
+
+    An analysis adds up totals, which are always masked.
+    """
     return not kind_of(task.model.kind).results
 
 

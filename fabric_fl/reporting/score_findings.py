@@ -187,7 +187,8 @@ def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
     """Return whether an update looks copied: it lowers the loss, but only by repeating what was already known.
 
     `scores` has two numbers from each validator: how much the update lowered its loss, and how much the update's new
-    part did. Of the validators that clearly gained, a majority must have found the second number negligible.
+    part did. At least `MIN_SCORERS` validators must have clearly gained, and a majority of these must have found the
+    second number negligible.
     """
     found_nothing = [abs(new) <= negligible for helped, new in scores if helped > 10 * negligible]
     return len(found_nothing) >= MIN_SCORERS and _is_majority(found_nothing)

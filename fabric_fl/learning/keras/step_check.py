@@ -145,7 +145,10 @@ def _take_synthetic_steps(
 
 
 def _unused_copy(optimizer: Any, variables: list[Any]) -> Any:
-    """Return a copy of the user's Keras optimizer with its state reset, keeping any attributes set on it later."""
+    """Return a copy of the user's Keras optimizer as it was before its first step.
+
+    Attributes that were added to the optimizer after its creation are kept.
+    """
     copy, used = (_without_jit_compilation(type(optimizer).from_config(optimizer.get_config())) for _ in range(2))
     if hasattr(used, "build"):
         used.build(variables)  # Its attributes now include the state, which is not copied.

@@ -54,7 +54,10 @@ class OwnCodeTrainer(ABC):
         """Check the user's model against the task's; return whether it supports FedProx's or SCAFFOLD's loss term."""
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Check before the first round that the user's model and the result of their `evaluate` suit the task."""
+        """Check before the first round that the user's model and the result of their `evaluate` suit the task.
+
+        A fault is thus found before any other organisation waits for this one.
+        """
         if not self._has_penalty(model) and task.algorithm is not None:
             raise ModelError(
                 f"{task.id} trains with {task.algorithm}, for which `fit` needs `job.penalty()`, and only the `fit` of "

@@ -135,7 +135,7 @@ def _describe_unsent_arrays(weights: Weights) -> Iterator[Unsent]:
 
     Such arrays are not sent in updates. The ledger keeps the description for ever, and a model's counters and lookup
     tables may come from the creator's data. So their values are included only if the model is a plain list of arrays,
-    as a Flower-style `client` exchanges them. For any other model, a counter begins at 0.
+    as a Flower-style `client` exchanges them. For any other model, only zeros are included, and a counter begins at 0.
     """
     is_list = isinstance(weights.model, list | tuple) and all(hasattr(item, "dtype") for item in weights.model)
     sent = {id(part.value): place for place, part in enumerate(weights.sent)}

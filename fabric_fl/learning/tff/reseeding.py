@@ -68,7 +68,10 @@ def _graph_of(dataset: Any) -> Any:
 
 
 def _inner_nodes(graph: Any) -> Iterator[Any]:
-    """Yield the nodes of all functions in a `tf.data` graph, such as those given to `map`, in the order of tracing."""
+    """Yield the nodes of all functions in a `tf.data` graph, such as those given to `map`, in the order of tracing.
+
+    Unlike the order of their generated names, this order is the same each time that the pipeline is built.
+    """
     for function in sorted(graph.library.function, key=lambda function: _trace_number(function.signature.name)):
         yield from function.node_def
 

@@ -149,8 +149,8 @@ class TorchData:
     def split(self, share: HoldoutFraction) -> tuple[TorchData | None, TorchData | None]:
         """Split the examples into (training data, held-out data); a part without examples is None.
 
-        In a data set, an example's position decides whether it is held out, because random augmentation may change its
-        content at each reading.
+        In a `Dataset`, an example's position decides whether it is held out, because random augmentation may change
+        its content at each reading.
         """
         if self._examples is not None:
             sides = self._examples.split(share)

@@ -60,7 +60,7 @@ class RankGroup:
         self._broadcast(b"" if task.correction is None else encode(ModelBlob(task.correction.astype(np.float32))))
 
     def follow(self, train: Callable[[TrainingTask, ModelBlob, int], object]) -> None:
-        """In a further `torchrun` process, call `train` for each round that rank 0 broadcasts, until training ends."""
+        """On a `torchrun` rank other than 0, call `train` for each round that rank 0 broadcasts, until the last."""
         while request := self._broadcast():
             facts, seed = json.loads(request)
             facts |= {"metrics": tuple(facts["metrics"]), "settings": tuple(map(tuple, facts["settings"]))}

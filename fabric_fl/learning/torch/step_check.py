@@ -130,7 +130,10 @@ def _take_synthetic_steps(parts: Sequence[Any], make: Callable[[], Any], factor:
 
 
 def _unused_copy(optimizer: Any) -> Any:
-    """Return a copy of the user's PyTorch optimizer with its state reset, keeping any attributes set on it later."""
+    """Return a copy of the user's PyTorch optimizer as it was before its first step.
+
+    Attributes that were added to the optimizer after its creation are kept.
+    """
     groups = [dict(group) for group in optimizer.param_groups]
     copy = type(optimizer)(groups)
     vars(copy).update(vars(optimizer) | {"state": defaultdict(dict, copy.state), "param_groups": groups})

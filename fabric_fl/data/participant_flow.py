@@ -307,7 +307,8 @@ class OwnFlow:
     def totals(self, chance: KeyedUniform) -> list[int]:
         """Return this organisation's counts of analysed and excluded people, as a vector to be summed with the others'.
 
-        Counts of excluded people are rounded at random, and most reasons with fewer than ten people are pooled.
+        Counts of excluded people are rounded at random, and reasons with fewer than ten people are pooled. The reasons
+        in `_PLANNED`, such as holding out records, bias no result and are never pooled.
         """
         pooled = [each for each in self.exclusions if each.people < DEFAULT_MIN_COUNT and each.reason not in _PLANNED]
         small = sum(each.people for each in pooled)
@@ -333,7 +334,7 @@ def _exclusion_reasons(columns: Iterable[str], impossible: Iterable[str]) -> tup
 
 
 def _round_for_publication(count: int, label: str, uniform: KeyedUniform) -> int:
-    """Round a count of excluded people at random and without bias, so that publishing it reveals no individual.
+    """Round a count of excluded people at random and without bias, so that the exact count is not published.
 
     A count below ten becomes 0 or 12, and any other a multiple of three, so the result is never from 1 to 8. The same
     label and count always round the same way.

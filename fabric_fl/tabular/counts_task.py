@@ -198,6 +198,7 @@ def counts_to_send(
         folder: The folder in which the organisation stores its counts.
         private: The organisation's private folder, whose key decides the random rounding.
         version: The counting method: 1 suppresses small counts, and later versions round all counts at random.
+            Without `private`, method 1 is always used.
 
     Raises:
         TableError: The table does not fit, or has too few records.

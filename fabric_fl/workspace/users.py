@@ -180,7 +180,10 @@ class UserStore:
 
     @property
     def is_new(self) -> bool:
-        """Whether the organisation's users are not set up yet: people.json, which lists them, does not exist."""
+        """Whether the organisation's users are not set up yet: people.json, which lists them, does not exist.
+
+        The file is first written when a colleague is invited or an administrator decides about approvals.
+        """
         return not self._people_file.exists()
 
     def mark_set_up(self) -> None:

@@ -44,7 +44,7 @@ class Committer:
 
     @property
     def height(self) -> int:
-        """The ledger height, which advances once a block is committed, when the callers that wait for it are woken."""
+        """The ledger height: the number of blocks that have been committed and reported to waiting callers."""
         return self._height
 
     async def commit(self, block: common_pb2.Block) -> CommittedBlock:

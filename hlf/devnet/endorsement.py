@@ -135,7 +135,8 @@ class Endorsement:
         Args:
             chaincode: The chaincode that is called.
             speculate: Whether to ask all endorsers that this chaincode's policy needs at once, to save time. Otherwise,
-                one endorser is asked first, and its response says which chaincodes' policies apply.
+                one endorser is asked first, and its response says which chaincodes' policies apply. This is ignored
+                if the gateway is set to run a chaincode only once per proposal.
 
         Raises:
             RpcError: There are not enough endorsers, or not enough equal endorsements.

@@ -221,8 +221,8 @@ def is_doubtful(error: GatewayError) -> bool:
     """Return whether a failed gateway call certainly changed nothing, but it is unclear whether a retry can succeed.
 
     This applies to errors that are neither transient nor final. An error is final if the chaincode itself rejected the
-    call, or the gateway's gRPC status says that the request was at fault. It also applies to a transaction committed as
-    invalid for an endorsement policy failure, because the channel's membership may have just changed.
+    call, or the gateway's gRPC status says that the request was at fault. A transaction that was committed as invalid
+    is doubtful only after an endorsement policy failure, because the channel's membership may have just changed.
     """
     if isinstance(error, CommitError):
         return error.status.name == _POLICY_FAILURE

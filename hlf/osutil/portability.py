@@ -55,8 +55,9 @@ def is_on_container_overlay(path: Path) -> bool:
 
 
 def read_at(descriptor: int, block: memoryview, position: int) -> int:
-    """Fill the buffer `block` from a file, starting at byte `position`, and return the number of bytes read.
+    """Read from a file into the buffer `block`, starting at byte `position`, and return the number of bytes read.
 
+    That number can be less than the buffer's length, as at the end of the file.
     Several threads may call this with the same file descriptor.
     """
     if hasattr(os, "preadv"):

@@ -61,7 +61,10 @@ def quoted(word: str) -> str:
 
 
 def unit_name(prefix: str, folder: Path) -> str:
-    """Return the name of the systemd service for a folder, as `<prefix>-<folder name>-<hash of its path>.service`."""
+    """Return the name of the systemd service for a folder, as `<prefix>-<folder name>-<hash of its path>.service`.
+
+    The hash distinguishes the services of folders that have the same name.
+    """
     letters = unicodedata.normalize("NFKD", folder.name).encode("ascii", "ignore").decode()
     digits = hashlib.sha256(os.fsencode(folder)).hexdigest()[:6]
     return "-".join([prefix, *re.findall("[A-Za-z0-9]+", letters[:_LONGEST_NAME]), digits]) + ".service"

@@ -86,7 +86,7 @@ class Meanings:
         return np.where(values == OTHER, meaning, values).astype(values.dtype)
 
     def note(self) -> str | None:
-        """Return a note that a yes-no column's one unrecognised value was inferred to mean yes or no; None if not."""
+        """Return a note on the meaning inferred for a yes-no column's one unrecognised value; None if there is none."""
         if self.opposite is None:
             return None
         said, other = ("no", "yes") if self.opposite else ("yes", "no")

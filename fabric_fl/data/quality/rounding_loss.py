@@ -27,7 +27,7 @@ class RoundingLoss:
     kept: list[npt.NDArray[np.float64]] = field(default_factory=list)
 
     def add(self, values: npt.NDArray[np.float64]) -> None:
-        """Count further values that rounding to the column's decimals has changed, and keep the first as a sample."""
+        """Count values that rounding to the column's decimals has changed, and keep the earliest ones as a sample."""
         if self.count < _SAMPLE_SIZE:
             self.kept.append(values)
         self.count += len(values)

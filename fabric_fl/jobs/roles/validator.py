@@ -70,7 +70,7 @@ class Computation:
 
     @property
     def read(self) -> tuple[str, ...]:
-        """The digests of the files that the aggregation read: base model, server optimiser state and updates."""
+        """The digests of the aggregation's inputs in this validator's store: base model, optimiser state, updates."""
         base = [file.digest for file in (self.inputs.model, self.inputs.state) if file is not None]
         return (*base, *self.fetched)
 

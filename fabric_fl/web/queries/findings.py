@@ -36,7 +36,7 @@ class Findings:
     def of(cls, found: ScoreFindings, newest: int | None = None) -> Findings:
         """Convert the warnings derived from scores, such as about zero, copied or harmful updates, for display.
 
-        `newest` is the number of recent rounds that were examined, or None if all were. In the first case, the note
+        `newest` is the number of recent rounds that were examined, or None if all were. Unless it is None, the note
         that the scores cannot distinguish the members is dropped, because it needs all rounds.
         """
         notes = tuple(note for note in found.notes if note != found.indistinct)

@@ -120,7 +120,7 @@ class Decision:
 
 
 def _continue_task(own: Organisation, form: FormFields) -> ActionResult[Task]:
-    """Handle the form that creates a new task from an earlier task's latest model, possibly with other trainers."""
+    """Handle the form that continues a task's training or repeats its analysis as a new task, with chosen trainers."""
     task, without, including = form.text("task"), form.several("without"), form.several("including")
     if ticked := frozenset(form.several("trainers")):
         before = frozenset(own.connected.ledger.task(task).trainers)

@@ -234,7 +234,8 @@ def _question_text(snapshot: Snapshot, task: str) -> str:
 def _latest_result(snapshot: Snapshot, pages: Pages, trained: Sequence[str]) -> QuestionResult | None:
     """Return the question and headline result of the newest ended task, for the home page; None if there is none.
 
-    Tasks whose IDs are in `trained` are skipped, as are results that were withdrawn or replaced.
+    Only the newest `_TASKS_SEARCHED` tasks are searched. Tasks whose IDs are in `trained` are skipped, as are tasks
+    without a result and results that were withdrawn or replaced.
     """
     ledger = mirrored_ledger(snapshot)
     validities = Validities(ledger)

@@ -309,7 +309,7 @@ class _QuestionHandlers:
         return replace(initial, reading=ReadingOptions(missing=self._choices.missing_words))
 
     async def _interpret_draft(self, draft: Draft) -> InterpretedQuestion:
-        """Derive the schema and the question to ask from a draft's table and form, read in a subprocess."""
+        """Read a draft's table in a subprocess, and return the schema and question that follow from it and the form."""
         file, history = self._files.find(draft.file), None
         if self._job_services is not None:
             with self._service.snapshot() as snapshot:

@@ -81,7 +81,7 @@ class FabricCA:
             self.registry.put_identity(RegisteredIdentity(identity, "client", "", given, max_enrollments=-1), secret)
 
     def adopt(self, identity: Identity) -> None:
-        """Record an identity and its certificate in the CA's database, if they were created without the REST API.
+        """Add to the CA's database an identity whose certificate this CA issued outside the REST API.
 
         The identity gets no enrolment secret. It can still re-enrol with its certificate, and be revoked.
         """

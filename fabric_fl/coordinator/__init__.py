@@ -57,4 +57,5 @@ __getattr__ = loader(
 
 
 def __dir__() -> list[str]:
+    """Return the package's attribute names for `dir()`, including the public names that are imported on first use."""
     return sorted({*globals(), *__all__})

@@ -155,6 +155,7 @@ def create_api(service: Service, results: Results) -> FastAPI:
 
 
 def _error_json_response(error: FabricFLError, status: int) -> JSONResponse:
+    """Return a JSON response with an error's code, message and remedy, and the given HTTP status."""
     return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, status)
 
 

@@ -179,7 +179,7 @@ class Organisation(Protocol):
 
     @property
     def connected(self) -> OrganisationConnection:
-        """The organisation's connection to the ledger and blob stores, which carries out users' actions."""
+        """The organisation's clients for the ledger and the blob stores, through which users' actions are executed."""
         ...
 
     def recompute(self, task: str, number: int | None) -> Iterator[RecomputedRound]:
@@ -199,7 +199,10 @@ class Organisation(Protocol):
         ...
 
     def not_created(self, task: str) -> str:
-        """Return the error that kept a task from being created after its initial counts; "" if there was none."""
+        """Return the error with which the automatic creation of a task failed; "" if it has not failed.
+
+        A task is created automatically once a preliminary task has collected the column histograms that it needs.
+        """
         ...
 
     def compared(self, task: str) -> str:

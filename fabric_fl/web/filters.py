@@ -68,7 +68,7 @@ def pay_rule(scoring: Mapping[str, Any]) -> str:
 
 
 def coded(text: str) -> Markup:
-    """HTML-escape a text, and wrap its spans in backticks in `<code>` tags."""
+    """Return a text as escaped HTML, in which each part between backticks becomes a `<code>` element."""
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704 -- it is escaped
 
 
@@ -91,7 +91,7 @@ def signed(value: int | None) -> str:
 
 
 def named(text: str, names: Mapping[str, str]) -> str:
-    """Return a text in which organisations have their names instead of MSP ids."""
+    """Return `text` with each organisation's MSP ID replaced by its display name from `names`."""
     return names_in(text, names, ids=False)
 
 

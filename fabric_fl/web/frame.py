@@ -134,7 +134,7 @@ class Pages:
         return request.url.path.split("/")[1]
 
     def _counts_for(self, task: str) -> str | None:
-        """Return the ID of the main task for which this task collects the initial counts; None for any other task."""
+        """Return the ID of the main task for which `task` collects column histograms; None for any other task."""
         with self._service.snapshot() as snapshot:
             return queries.counts_for(snapshot, task)
 
@@ -178,7 +178,7 @@ class Pages:
         return Route(path, endpoint)
 
     def headline(self, snapshot: Snapshot, name: str) -> Headline | None:
-        """Return the short statement of the named question's result that pages show; None while it has no result."""
+        """Return the short summary in words of the result of the task named `name`; None while it has no result."""
         return self.results.of(snapshot, Question(mirrored_ledger(snapshot), name), is_brief=True).headline
 
 

@@ -185,7 +185,7 @@ class _AnalysisLookup:
         return datetime.datetime.fromtimestamp(self.written_ms(key) / 1000, datetime.UTC).date()
 
     def described(self, task: Task, report: Report) -> PaperText:
-        """Return the `PaperText` object that writes a manuscript's text on an analysis's result, methods and limits."""
+        """Return the `PaperText` that writes a manuscript's sentences on an analysis's result, methods and limits."""
         head = self.head(task)
         analysis = analysis_in(task) or Undescribed(task.model.kind, {}, DataSpec.from_text(task.data or ""))
         return PaperText(
@@ -210,9 +210,10 @@ class _AnalysisLookup:
     def companions(self, task: Task) -> Iterator[tuple[Task, int]]:
         """Return the other analyses whose tables belong in a task's manuscript, such as baseline characteristics.
 
-        Each is the newest analysis of its kind with the same columns and organisations as the task. An analysis that
-        belongs to another question is left out if it was withdrawn or replaced. Each is paired with the number
-        `Analysis.companion`, whose sign places its table before or after the main table.
+        Each is the newest analysis of its kind with the same columns and organisations as the task. One that was
+        requested separately from the task is omitted if its result was withdrawn or replaced.
+
+        Each analysis comes with a number: negative if its table is printed before the main table, positive if after.
         """
         newest: dict[str, tuple[Task, int]] = {}
         others = [other for other in self._ledger.tasks() if other.id != task.id and other.trainers == task.trainers]
@@ -227,9 +228,10 @@ class _AnalysisLookup:
         return iter(newest.values())
 
     def earlier(self, task: Task) -> Iterator[Task]:
-        """Yield the earlier analyses that have used the table of one of a task's organisations, to name in its paper.
+        """Yield the earlier analyses that have used data of a task's organisations, to list them in its manuscript.
 
-        An analysis counts if it was created before the task, shares a trainer with it, and has a published update.
+        An analysis counts if it was created before the task, has a trainer in common with it, and has received at
+        least one update.
         """
         created = self.written_ms(Task.key_of(task.id))
         for other in self._ledger.tasks():
@@ -241,7 +243,7 @@ class _AnalysisLookup:
                 yield other
 
     def _has_revealed_update(self, task: Task) -> bool:
-        """Return whether any organisation has published an update for a task, and so has used its table."""
+        """Return whether any organisation has sent an update for a task, which shows that the task has read data."""
         return next(iter(self._ledger.records(Reveal, {"task": task.id})), None) is not None
 
 
@@ -254,10 +256,10 @@ def _schema_columns_as_json(task: Task) -> list[Any]:
 def _other_analyses_sentences(
     studies: _AnalysisLookup, task: Task, companions: Sequence[Task], tables: Sequence[Table]
 ) -> Iterator[str]:
-    """Yield a manuscript's sentences about other analyses than the one that it reports.
+    """Yield the sentences in which a manuscript mentions analyses other than its main one.
 
-    They say which of its tables come from other analyses, and how many earlier analyses have used the same
-    organisations' data, with the same outcome or another.
+    They say which of the manuscript's tables come from other analyses. They also say how many earlier analyses have
+    used these organisations' data, and which of those had the same outcome variable.
     """
     numbers = {table.name: number for number, table in enumerate(tables, 1)}
     for other in companions:

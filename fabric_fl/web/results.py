@@ -66,12 +66,12 @@ class Results:
         self._remembered = lru_cache(_CACHE_SIZE)(self._fetch_report)
 
     def of(self, snapshot: Snapshot, question: Question, *, is_brief: bool = False) -> Result:
-        """Return a question's latest result: its headline and, for an analysis, its tables.
+        """Return the latest result of a requested task: a summary in words and, for an analysis, its tables.
 
         Args:
             snapshot: A snapshot of the copy of the ledger.
-            question: The question.
-            is_brief: Leaves out the cautions that depend on earlier questions, which are slow to find.
+            question: The requested task, with its helper tasks.
+            is_brief: Whether to omit the warnings that depend on earlier analyses, because those are slow to look up.
         """
         ledger, task = mirrored_ledger(snapshot), question.task
         if task is None:
@@ -104,11 +104,17 @@ class Results:
         return "" if self.organisation is None else self.organisation.compared(task)
 
     def not_created(self, question: str) -> str:
-        """Return why a question's task could not be created after its initial counts; "" if nothing has failed."""
+        """Return the error with which the automatic creation of the named task failed; "" if it has not failed.
+
+        A task is created automatically once a preliminary task has collected the column histograms that it needs.
+        """
         return "" if self.organisation is None else self.organisation.not_created(question)
 
     def _latest_report(self, ledger: FLLedger, task: Task | None) -> Report | None:
-        """Return the cached results table of an analysis's newest model; None without a model, or for training."""
+        """Return an analysis's results, computed from its newest committed model and cached.
+
+        Return None if `task` is None or a training task, or has no committed model yet.
+        """
         if task is None or not kind_of(task.model.kind).results:
             return None
         head = ledger.head(task.id)
@@ -142,9 +148,10 @@ class Usage:
 
 
 def usage(ledger: FLLedger, task: Task) -> Usage | None:
-    """Return instructions for using a task's model: a command, a file name and an example record.
+    """Return what a page shows about using a task's model: a command, a file name and an example input record.
 
-    Return None before the first model is committed.
+    The result also says whether other organisations have validated the model. It is None until training or the analysis
+    has committed its first model.
     """
     if not ledger.head(task.id).j:
         return None
@@ -158,7 +165,11 @@ def usage(ledger: FLLedger, task: Task) -> Usage | None:
 
 
 def use_command(task: Mapping[str, Any]) -> str:
-    """Return the command that predicts with a task's model, or that exports it."""
+    """Return the `fabric-fl` command line with which a user can apply a task's model, as text to show on a page.
+
+    Depending on the kind of model, the command predicts from a CSV file, exports the model, prints an analysis's
+    results, or downloads the weights.
+    """
     name, kind = task["id"], kind_of(task["model"]["kind"])
     if can_predict(task) and not kind.results:
         return f"fabric-fl models predict {name} --data FILE.csv --out predictions.csv"

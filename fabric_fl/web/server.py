@@ -61,14 +61,14 @@ def listen(
     public_host: str = "",
     folder: Path | None = None,
 ) -> Listener:
-    """Bind a socket, and derive the access rules for its address.
+    """Open the web server's listening socket, and return it with the rules on which host names and users may access it.
 
     Args:
         host: The address to listen on.
         port: The port; 0 takes any free one.
-        certificate: The page's own TLS certificate, in PEM.
+        certificate: The server's TLS certificate, in PEM.
         key: The certificate's private key.
-        public_host: The name by which browsers call a proxy that serves TLS and forwards to the page.
+        public_host: The public host name of a reverse proxy that terminates TLS and forwards to this server.
         folder: The organisation's folder. Its owner may read locally without a log-in.
 
     Raises:
@@ -162,6 +162,7 @@ class _TLSReloadingServer(uvicorn.Server):
         return await super().on_tick(counter)
 
     def _reload_certificate_if_changed(self) -> None:
+        """Load the TLS certificate and key again if their files changed; on failure, warn and keep the old ones."""
         tls, certificate, key = self._listening.tls, self._listening.certificate, self._listening.key
         if tls is None or certificate is None or key is None or (stamps := self._read_stamps()) == self._stamps:
             return

@@ -103,7 +103,7 @@ class Service:
             raise CopyMissing(f"the copy of the ledger cannot be read: {error}") from error
 
     def has_ended(self, task: str) -> bool:
-        """Return whether all tasks of a question have ended; False while the local ledger copy cannot be read."""
+        """Return whether a task and its helper tasks have all ended; False while the ledger copy cannot be read."""
         with contextlib.suppress(CopyMissing), self.snapshot() as snapshot:
             return has_ended(snapshot, task)
         return False

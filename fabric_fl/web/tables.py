@@ -63,7 +63,11 @@ def typeset(text: str) -> str:
 
 
 def people_tables(report: Report) -> Iterator[Table]:
-    """Yield the table of the participant flow, and the table that describes the people analysed."""
+    """Yield two tables for a paper, if the report has them: how many people were excluded, and who was analysed.
+
+    The first is the participant flow, with the numbers of people available, excluded and analysed. The second describes
+    the people analysed.
+    """
     flow, title = report.flow, "People available, excluded and analysed"
     if isinstance(flow, Flow):
         note = ROUNDING if flow.is_recorded and flow.exclusions else flow.sentence

@@ -164,17 +164,20 @@ def _training_settings(values: Mapping[str, str], original: Mapping[str, Any]) -
 
 
 def _weight_cap(rule: str, like: Mapping[str, Any]) -> dict[str, int]:
-    """Return the aggregation setting `heaviest`, which caps an update's weight at a multiple of the median.
+    """Return a new task's aggregation setting `{"heaviest": N}`: no update weighs more than N times the median weight.
 
-    The value is taken from the task that the form copies, or else is the default. The result is empty for a rule that
-    does not weight updates.
+    N is taken from `like`, the existing task that the form copies, or is the default if no task is copied. The result
+    is empty if `like` has no such cap, or unless `rule` is a robust aggregation rule that weights updates.
     """
     heaviest = like["aggregation"].get("heaviest") if like else MAX_WEIGHT_RATIO
     return {} if heaviest is None or rule not in ROBUST or not ROBUST[rule].weighted else {"heaviest": heaviest}
 
 
 def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verdict:
-    """Run `tasks:Create` on the copy of the ledger without submitting it, and return the verdict."""
+    """Return whether the contract would accept a new task, with the error or any warnings, without creating it.
+
+    The contract function `tasks:Create` is evaluated on the local copy of the ledger, and nothing is submitted.
+    """
     existing = snapshot.get(Task.key_of(str(spec.get("id", ""))))
     budget = spec.get("budget")
     ledger = mirrored_ledger(snapshot, caller)
@@ -198,7 +201,10 @@ def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verd
 
 
 def to_zip(draft: TaskDraft) -> bytes:
-    """Return a ZIP archive with the task's file, its architecture and its first weights, for `task create`."""
+    """Return a ZIP archive with the files from which `fabric-fl task create` can create a drafted task.
+
+    These are task.yaml, the model's architecture, its initial weights and, if there is one, the data specification.
+    """
     folder = draft.spec["id"]
     model = draft.spec["model"]
     written = _without_none(draft.spec)
@@ -231,7 +237,10 @@ def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _model_from_form(values: Mapping[str, str]) -> ModelDescription:
-    """Describe the image or table network that the new-task form asks for, with weights seeded by the task's ID."""
+    """Return the neural network for images or tables that the new-task form asks for, with its initial weights.
+
+    The weights are seeded by the task's ID, so that the same form always gives the same model.
+    """
     # the same task has the same first weights, whenever and wherever the form is sent
     seed = int.from_bytes(hashlib.sha256(values.get("id", "").strip().encode()).digest()[:8], "big")
 

@@ -35,10 +35,10 @@ class OwnWork:
 
 
 def own_work(workspace: Workspace | None, jobs: JobStore | None) -> OwnWork:
-    """Return this organisation's local state for each question, as sets of question names.
+    """Return this organisation's local progress in the tasks that it is joining, as four sets of task names.
 
-    The sets hold the questions for which it has started a job, those whose approval request is pending, those with a
-    job that an approver has declined, and those whose job has stopped and needs a person's attention.
+    They are the tasks for which a job was started, those with a pending approval request, those with a job but an
+    approver's refusal, and those whose job has stopped and needs a person's attention.
     """
     if workspace is None:
         return OwnWork()
@@ -76,7 +76,10 @@ class View:
         return mirrored_ledger(self.snapshot, self.caller)
 
     def line(self, question: Question) -> QuestionLine:
-        """Return what pages show about an analyst's question: its name, text, progress, dates and result validity."""
+        """Return what pages show about a requested task: its name, wording, progress, dates, and whether it is valid.
+
+        A task's result is valid unless it was withdrawn or replaced by a correction.
+        """
         return question_line(self.snapshot, self.ledger, question, self._validities.of(question))
 
     @cached_property

@@ -108,9 +108,9 @@ def vote(
     Args:
         ledger: The ledger, accessed as the voting organisation.
         kind: add, remove, suspend, reinstate or cancel.
-        subject: The MSP id of the member, or the ID of the task.
-        request_id: The motion's ID; None for the open motion on this subject, or else a new one.
-        against: Whether to vote against an open motion. The organisation is then not asked about it again.
+        subject: The MSP ID of the member, or the ID of the task.
+        request_id: The motion's ID. If None, the open motion on this subject is used, or a new motion is opened.
+        against: Whether to vote against an open motion. The motion then leaves the organisation's to-do list.
     """
     request_id = request_id or ledger.request_for(kind, subject)
     motion = ledger.oppose_motion(request_id) if against else ledger.vote_on_motion(request_id, kind, subject)
@@ -204,11 +204,13 @@ def cancel(ledger: FLLedger, task: str) -> ActionResult[Cancellation]:
 
 
 def withdraw_question(ledger: FLLedger, task: str, reason: str) -> ActionResult[Cancellation]:
-    """Withdraw a question, as its creator: its tasks end, and its result is marked with the reason.
+    """Withdraw an analysis or training task, as its creator: end it and its helper tasks, and publish the reason.
+
+    Any result is then shown as withdrawn, with that reason.
 
     Args:
-        ledger: The ledger, accessed as the question's creator.
-        task: The question's name, or the ID of one of its tasks.
+        ledger: The ledger, accessed as the task's creator.
+        task: The ID of the task, or of one of its helper tasks.
         reason: One line of up to 300 characters, which all members can read.
     """
     from fabric_fl.tasks.cancel import end_task
@@ -244,16 +246,18 @@ def continue_task(
     plain: bool = False,
     accept: Accept = False,
 ) -> ActionResult[Task]:
-    """Create a task that continues from another task's latest model, also with other trainers; an analysis restarts.
+    """Create a new task that continues training from another task's latest model, optionally with different trainers.
+
+    If the old task is a statistical analysis, the new task repeats it from the start.
 
     Args:
         connection: The creating organisation's connection and stores.
-        task: The old task.
+        task: The old task's ID.
         name: The new task's ID.
-        without: Trainers to remove, by registered name or MSP id.
-        including: Trainers to add, by registered name or MSP id.
-        plain: Whether to turn off the old task's masking, so that validators read single updates.
-        accept: The checks to waive.
+        without: Trainers to remove, by registered name or MSP ID.
+        including: Trainers to add, by registered name or MSP ID.
+        plain: Whether to turn off secure aggregation in the new task, so that validators read individual updates.
+        accept: The safety checks that the user has waived, such as the one against exposing a single update.
     """
     from fabric_fl.models import CommittedModels
     from fabric_fl.reporting.masking_notice import difference
@@ -393,14 +397,15 @@ def declare(
 def declare_approved(
     connection: OrganisationConnection, request: ApprovalRequest, private: Path | None, *, in_subprocess: bool = False
 ) -> None:
-    """Write the data declaration that an approval request needs to the ledger, if its task has a purpose.
+    """Declare on the ledger that the table of an approval request may be used for the task's purpose (as in the GDPR).
 
-    The new declaration keeps the round limit (`last_round`) of the previous one.
+    Nothing is done if the request needs no declaration, as when the task names no purpose. If the organisation's last
+    declaration for that purpose is not revoked, the new one keeps its limit on rounds (`last_round`).
 
     Args:
         connection: The connection of the organisation that owns the data.
         request: The request that is being approved.
-        private: The organisation's private folder, which has the key of the digest.
+        private: The organisation's private folder, which holds the secret key for computing the table's digest.
         in_subprocess: Whether to read the table in a separate process, as a web server must.
 
     Raises:
@@ -461,14 +466,14 @@ def set_budget(
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> ActionResult[None]:
-    """Erase a patient from the local copies of tables that earlier analyses have left in the private folder.
+    """Erase a patient from the organisation's local records of the tables that earlier analyses have used.
 
     The returned message does not repeat the patient's name.
 
     Args:
         ledger: The ledger, which says which tasks are running.
-        private: The organisation's private folder.
-        name: The patient's name or number in the tables' column `group`.
+        private: The organisation's private folder, in which those records are stored.
+        name: The patient's name or number, as written in the column that identifies patients (the schema's `group`).
     """
     from fabric_fl.jobs.table_copies import forget_patient as forget
 

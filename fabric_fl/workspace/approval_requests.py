@@ -59,7 +59,7 @@ class RunInputs:
     options: tuple[str, ...] = ()
 
     def basis(self, task: Task) -> ApprovalDigests:
-        """Return the digests that an approval covers: of the task, the parsing options and the data."""
+        """Return the digests that tie an approval to these inputs: of the task, the parsing options and the data."""
         return ApprovalDigests.of(task, self.data, self.holdout, self.reading)
 
     def stamps(self) -> list[tuple[int, int]]:
@@ -68,18 +68,21 @@ class RunInputs:
         return [(status.st_ino, status.st_ctime_ns) for status in statuses]
 
     def require_unchanged(self, stamps: list[tuple[int, int]]) -> None:
-        """Raise if the data or holdout file has changed since the method `stamps` returned the given value.
+        """Raise if the data file or holdout file has changed since `stamps` was obtained from `self.stamps()`.
 
-        After such a change, the data that were read might differ from those whose digest was computed for the approval.
+        After such a change, the data that were loaded might not be the data that were checked against the approval.
 
         Raises:
-            ApprovalMissing: The data has changed.
+            ApprovalMissing: A file has changed.
         """
         if self.stamps() != stamps:
             raise ApprovalMissing(f"{self.data} changed while it was read", remedy="Run the same command again.")
 
     def export(self) -> TableSketch | None:
-        """Return a sample of the table's row hashes, to recognise a newer export; None unless it is a table file."""
+        """Return a sample of the table's row hashes, by which an updated version of the table can be recognised.
+
+        Return None if the data are not a table file.
+        """
         is_table = self.data is not None and self.data.is_file() and not self.is_log and _is_table(self.data)
         return TableSketch.of(self.data, self.reading) if self.data is not None and is_table else None
 
@@ -129,17 +132,19 @@ def request_approval(
     contributors: Iterable[Actor] = (),
     read: Callable[[Task, RunInputs], Examination] = examine,
 ) -> ApprovalRequest:
-    """Work out what would be sent for a task, and ask for an approval of exactly that. Nothing is sent.
+    """Work out what the organisation would disclose in a task, and store a request for an approver to approve that.
+
+    Nothing is sent to other organisations.
 
     Args:
         workspace: The organisation's workspace.
         ledger: The ledger, accessed as the organisation.
-        task: The question's name.
+        task: The task's name.
         inputs: The data and settings with which the organisation would take part.
         by: The person who requests the approval.
-        table_name: What people call the table; by default the file's name.
-        contributors: The other people who have added or matched the table.
-        read: Runs `examine`; a web server does that in a separate process.
+        table_name: The table's display name; by default the file's name.
+        contributors: The other people who have added the table or mapped its columns. They count as its preparers.
+        read: The function that dry-runs the task on the data. A web server passes one that uses a subprocess.
 
     Raises:
         FabricFLError: There is no such task, or the table does not match its schema.
@@ -164,10 +169,12 @@ def request_approval(
 
 
 def require_open(ledger: FLLedger, task: str) -> None:
-    """Raise if the last day for joining a question has passed, or if its task differs from its published plan.
+    """Raise if the organisation cannot join a task because its deadline has passed or it departs from its plan.
+
+    The plan is the analysis plan that the task's creator has published on the ledger in advance.
 
     Raises:
-        PlanError: The last day has passed, or the task differs from its plan.
+        PlanError: The last day for joining has passed, or the task differs from its plan.
     """
     require_plan(ledger, Question(ledger, task).current)
 
@@ -203,10 +210,11 @@ class ApprovalCheck:
 
         Args:
             task: The task that the organisation is about to join.
-            load: A function that makes the trainer read and keep the data, so that the checked data is the data used.
+            load: A function that loads the data into the trainer. It is called just before the files are hashed, so
+                that the trainer uses the same data that are checked.
 
         Raises:
-            ApprovalMissing: An approver has declined, or an approval of this plan, match and table is missing.
+            ApprovalMissing: An approver has declined, or no approval applies to this task, column mapping and table.
         """
         name = name_of(task)
         self._approvals.require_no_refusal(name)
@@ -229,7 +237,10 @@ class ApprovalCheck:
         return consent.decision if consent.answer is Answer.YES else None
 
     def _missing_approval_error(self, name: str, task: Task, latest: Decision | None) -> ApprovalMissing:
-        """Return the error that says that a task has no approval, or what has changed since it was approved."""
+        """Return the error that says that a task has no approval, or what has changed since `latest` approved it.
+
+        The change may be in the task's plan, in how the table is parsed, or in the table itself.
+        """
         asks = command_line("approval", "ask", name, *self._part.options)
         if latest is None:
             return ApprovalMissing(
@@ -260,7 +271,10 @@ def _is_table(data: Path) -> bool:
 
 
 def _joined_questions(ledger: FLLedger, me: str, question: str) -> list[str]:
-    """Return the titles of all questions that this organisation has joined, except the given one."""
+    """Return the titles of all tasks that the organisation `me` has joined, except the task named `question`.
+
+    A title is the research question in the task's plan, or else the task's name.
+    """
     mine = {"participant": me}
     joined = {record.task for record in ledger.records(Join, mine)}
     joined |= {record.task for record in ledger.records(Masking, mine)}
@@ -269,6 +283,6 @@ def _joined_questions(ledger: FLLedger, me: str, question: str) -> list[str]:
 
 
 def _question_title(task: Task) -> str:
-    """Return the question in a task's plan, in quotation marks; the task's name if it has no plan."""
+    """Return the research question in a task's plan, in quotation marks; the task's name if it has no plan."""
     terms = terms_of(task.data)
     return name_of(task) if terms is None or terms.plan is None else f"“{terms.plan.question}”"

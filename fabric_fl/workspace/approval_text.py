@@ -63,17 +63,22 @@ class ApprovalDigests:
         holdout: Path | float | None = None,
         reading: ReadingOptions | None = None,
     ) -> Self:
-        """Compute the digests that an approval covers, from a task, its data, its holdout and the parsing options."""
+        """Compute the three digests that tie an approval to what was approved.
+
+        They are of the task, of the table's parsing options together with the holdout (a file or a share of the
+        records), and of the data file.
+        """
         kept = plain_digest(holdout) if isinstance(holdout, Path) else holdout
         match = {"reading": (reading or ReadingOptions()).to_json(), "holdout": kept}
         return cls(plan_digest(task), _sha256_of_json(match), "" if data is None else plain_digest(data))
 
 
 def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
-    """Return the SHA-256 digest that identifies what an approver approves about a task.
+    """Return the SHA-256 digest of those parts of a task that an approver approves.
 
-    For an analysis with a plan, it covers the data specification (with the plan, but without the initial counts and
-    scaling), the trainers and the masking. For any other task, it covers the whole task record.
+    For an analysis with a statistical analysis plan, these are the data specification, the trainers and the secure
+    aggregation settings. The column histograms and the scaling are omitted from the specification, as they are added
+    only after the organisations have joined. For any other task, the whole task record is hashed.
 
     Args:
         task: The task.
@@ -126,7 +131,11 @@ class Statement:
         return cls(**{**fields, **texts, "learn": tuple((who, what) for who, what in fields["learn"])})
 
     def changes(self, before: Statement) -> tuple[str, ...]:
-        """Return how this approval text differs from an earlier one: the change in records, and each new sentence."""
+        """Return sentences on how this text for an approver differs from the earlier text `before`.
+
+        They say how many more or fewer records the table has, and repeat each sentence that is new. If neither differs,
+        one sentence says that only some values have changed.
+        """
         more = (self.records or 0) - (before.records or 0)
         known = set(before._comparable_sentences())
         changed = [text for text in self._comparable_sentences() if text not in known]
@@ -135,10 +144,10 @@ class Statement:
         return tuple(changed) or ("Some values, in as many records.",)
 
     def _comparable_sentences(self) -> Iterator[str]:
-        """Yield the sentences of this approval text, to find what differs from the text of an earlier approval.
+        """Yield the sentences of this text for an approver, in a form for comparing them with an earlier text.
 
-        Numbers in the sentences about data that stay in the organisation are replaced by "…", so that a changed number
-        of records does not make a sentence count as new.
+        Some sentences describe the data that never leave the organisation. Their numbers are replaced by "…", so that a
+        changed number of records does not make a sentence count as new.
         """
         yield from (*self.plan, *self.match, *self.leaves, *self.known, *self.earlier)
         yield from (re.sub(r"\d+(?:\s\d{3})*", "…", text) for text in self.stays)
@@ -159,14 +168,14 @@ def statement(
     """Build the text that an approver reads: what a task computes, what is sent, and who can learn what from it.
 
     Args:
-        task: The task, or that of its initial counts.
-        member: The MSP id of the approving organisation.
-        names: Registered names, by MSP id.
-        masked_tasks: The masked tasks on the ledger.
-        preview: A preview of what would be sent from its table; None if it has no table with columns.
+        task: The task to approve, or the preliminary task that collects column histograms for it.
+        member: The MSP ID of the approving organisation.
+        names: The organisations' display names, by MSP ID.
+        masked_tasks: The ledger's tasks that use secure aggregation, to say what their sums could reveal together.
+        preview: A preview of what would be sent from the organisation's table; None if its data are not a table.
         file: The table's display name.
-        reading: The table's reading options.
-        earlier: The other questions that the organisation has joined.
+        reading: The options for parsing the table and mapping its columns.
+        earlier: The titles of the other tasks that the organisation has joined.
     """
     others = [trainer for trainer in task.trainers if trainer not in (member, task.sponsor)]
     about = "Asked by " + called(task.sponsor) + "."
@@ -217,14 +226,14 @@ def _colluding_pair_clause(task: Task, member: str) -> str:
 
 
 def _quoted_question(task: Task) -> str:
-    """Return the question in a task's plan, or else the task's name, in quotes and with a final question mark."""
+    """Return the research question in a task's plan, or else its name, in quotes and with a final question mark."""
     plan = DataSpec.from_text(task.data).plan if task.data else None
     title = name_of(task) if plan is None else plan.question
     return f"“{title}”" if title.endswith("?") else f"“{title}”?"
 
 
 def _is_analysis(task: Task) -> bool:
-    """Return whether a task is a statistical analysis, or collects the initial counts for one."""
+    """Return whether a task is a statistical analysis, or the preliminary task that collects histograms for one."""
     return bool(kind_of(planned_kind(task)).results)
 
 
@@ -333,7 +342,10 @@ def _sentences_on_linked_data_sent(preview: DisclosurePreview | None) -> Iterato
 
 
 def _totals_phrase(task: Task) -> str:
-    """Return a phrase that describes the totals that an analysis sends, with an example about its outcome column."""
+    """Return a phrase that tells an approver that an analysis sends only sums over records, with an example.
+
+    The example is about the outcome column, as in "totals over your records, such as the sum of weight".
+    """
     schema = DataSpec.from_text(task.data or "").schema
     is_number = isinstance(schema.column(schema.target), Number)
     example = f"the sum of {schema.target}" if is_number else f"how many have each value of {schema.target}"
@@ -412,8 +424,10 @@ def _mapping_sentences(reading: ReadingOptions) -> Iterator[str]:
 
 
 def _capitalise_and_add_full_stop(text: str) -> str:
+    """Return a text as a sentence: with a capital first letter, and exactly one full stop at the end."""
     return capitalised(text).rstrip(".") + "."
 
 
 def _sha256_of_json(value: object) -> str:
+    """Return the SHA-256, in hex, of a value's JSON with sorted keys."""
     return hashlib.sha256(json.dumps(value, sort_keys=True, ensure_ascii=False).encode()).hexdigest()

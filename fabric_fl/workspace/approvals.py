@@ -100,9 +100,10 @@ class ApprovalRequest:
 
     @property
     def digest(self) -> str:
-        """The HMAC-SHA256, in hex, that identifies this request: of its text and its plan, options and table digests.
+        """The HMAC-SHA256, in hex, that identifies this approval request.
 
-        The organisation records it on the ledger when it joins the task, to show which approval it acted on.
+        It is computed from the text that the approver reads, and the digests of the task, the parsing options and the
+        table. The organisation records it on the ledger when it joins the task, to show which approval it acted on.
         """
         page = json.dumps([asdict(self.statement), asdict(self.basis)], sort_keys=True, ensure_ascii=False)
         return hmac.new(bytes.fromhex(self.secret), page.encode(), hashlib.sha256).hexdigest()
@@ -118,10 +119,10 @@ class ApprovalRequest:
         return hashlib.sha256("\n".join(lines).encode()).digest()
 
     def is_about(self, task: Task) -> bool:
-        """Return whether this approval request was made for the given task as it is now, by comparing plan digests.
+        """Return whether this approval request was made for the given task, and the task has not changed since.
 
-        A request stored by an earlier release has no list of preparers (`hands`), and is compared using that release's
-        digest formula.
+        The stored digest of the task is compared with a fresh one. A request that an earlier release stored, which is
+        recognised by its empty field `hands`, is compared using that release's way of computing the digest.
         """
         return self.basis.plan == plan_digest(task, is_first_formula=not self.hands)
 
@@ -159,10 +160,11 @@ class Decision:
     proof: Mapping[str, str] | None = None
 
     def covers(self, basis: ApprovalDigests, export: TableSketch | None = None) -> bool:
-        """Return whether this decision is an approval that applies to the given plan, parsing options and table.
+        """Return whether this decision is an approval that applies to a given task, parsing options and data table.
 
-        `basis` has the digests of those three things. The table may also be a newer export of the approved table, as
-        recognised from the row hashes in `export`, but only if the approver has also approved newer exports.
+        `basis` has the digests of those three things, which must equal the approved ones. As an exception, the table
+        may be an updated version of the approved table, if the approver has allowed that. Such a version is recognised
+        from `export`, a sample of its row hashes.
         """
         approved, earlier = self.asked.basis, self.asked.export
         is_newer = self.newer and export is not None and earlier is not None and export.continues(earlier)
@@ -228,12 +230,12 @@ class Approvals:
         return request
 
     def latest_request(self, task: str) -> ApprovalRequest | None:
-        """Return the latest approval request for a question; None if there is none."""
+        """Return the latest request for an approval to join a task; None if there is none."""
         file = self._task_folder(task) / "asked.json"
         return _approval_request_from_json(_read_json_object(file)) if file.exists() else None
 
     def decisions(self, task: str) -> list[Decision]:
-        """Return all approvals, refusals and withdrawals that approvers have made for a question, newest first."""
+        """Return all approvals, refusals and withdrawals that approvers have recorded for a task, the newest first."""
         return [
             _decision_from_json(_read_json_object(file))
             for file in sorted(self._task_folder(task).glob("[0-9]*.json"), reverse=True)
@@ -242,13 +244,14 @@ class Approvals:
     def consent(self, task: str, *, is_needed: bool, is_covered: Callable[[Decision], bool]) -> Consent:
         """Return whether approvers let the organisation join a task: yes, no, not yet, or no approval is needed.
 
-        A refusal or a withdrawal always counts, and ends all earlier approvals.
+        If the latest decision declines the task or withdraws an approval, the answer is no, even if approvals are
+        optional. Approvals given before such a decision never count again.
 
         Args:
-            task: The question.
+            task: The task's name.
             is_needed: Whether an approval is required, so that no decision means "not yet".
-            is_covered: Returns whether an approval is about the present plan and table. The function may read a large
-                file, so it is called only if an approval exists.
+            is_covered: Returns whether an approval applies to the task and the local table as they are now. The
+                function may read a large file, so it is called only if an approval exists.
         """
         decisions = self.decisions(task)
         if decisions and decisions[0].what != APPROVED:
@@ -297,7 +300,7 @@ class Approvals:
             )
 
     def pending_requests(self) -> list[ApprovalRequest]:
-        """Return the requests that wait for a decision, of all questions."""
+        """Return the approval requests of all tasks that still wait for an approver's decision."""
         folders = sorted(folder.name for folder in self._workspace.approvals.iterdir() if _TASK.fullmatch(folder.name))
         requests = filter(None, map(self.latest_request, folders))
         return [request for request in requests if not self.is_decided(request) and not self.consent_to(request).allows]
@@ -313,19 +316,21 @@ class Approvals:
         proof: Mapping[str, str] | None = None,
         declare: Callable[[ApprovalRequest], None] | None = None,
     ) -> Decision:
-        """Record an approver's approval of a task's latest request, and return the decision.
+        """Record that an approver approves the latest request to join a task, and return the decision.
 
         Args:
-            task: The question.
-            digest: The digest of the page that the approver read.
+            task: The task's name.
+            digest: The digest of the request that the approver has read. It must still be the latest request.
             who: The approver.
             how: How the approval is given: with a passkey or a certificate, or on paper.
-            newer: Whether newer exports of the same table are approved, too.
-            proof: What a passkey has signed.
-            declare: Declares the table on the ledger. If that fails, nothing is approved.
+            newer: Whether the approval also applies to later, updated versions of the same table.
+            proof: The passkey's signature on the approval, with the nonce that it has signed.
+            declare: A function that declares on the ledger that the table may be used for the task's purpose. If it
+                raises, nothing is approved.
 
         Raises:
-            ApprovalError: The page has changed meanwhile, or this person helped to prepare the request.
+            ApprovalError: The request has changed since it was read, the approver helped to prepare it, or the
+                signature was used before.
         """
         request, approver = self.require_request(task, digest), Actor.of(who)
         if objection := self.objection(request, approver, how):
@@ -346,10 +351,10 @@ class Approvals:
         )
 
     def withdraw(self, task: str, who: str, how: str, why: str) -> Decision:
-        """Withdraw an approval, so that nothing more is sent for this question.
+        """Withdraw the approval of a task, so that the organisation sends nothing more for it; return the decision.
 
         Raises:
-            ApprovalError: Nothing is approved.
+            ApprovalError: The task is not approved.
         """
         given = self.current_approval(task)
         if given is None:
@@ -363,11 +368,14 @@ class Approvals:
         return [each.name for each in self._approvers_with_passkey() if request.involves(each) is None]
 
     def objection(self, request: ApprovalRequest, who: Actor, how: str) -> ApprovalError | None:
-        """Return the error that forbids `who` to approve a request under the two-person rule; None if they may.
+        """Return the error that forbids `who` to approve a request because they helped to prepare it; None if they may.
 
-        A person who helped to prepare the request, or whose invitation link was made by such a person, may never
-        approve it with a passkey. They may approve it with a certificate or on paper only while all approvers with a
-        passkey are among its preparers. For this last condition, it does not matter who made an approver's link.
+        A preparer is a person who added the table, mapped its columns or asked for the approval. A person whose
+        invitation link was made by a preparer is barred too, since the preparer could log in as them.
+
+        `how` is the means of approval. A barred person can never approve with a passkey. With a certificate or on
+        paper, they can approve only if there is no alternative, that is, if every approver with a passkey has
+        personally helped to prepare the request.
         """
         hand, others = request.involves(who), self.approvers(request)
         hands = request.hands or (Actor(request.by),)
@@ -430,6 +438,7 @@ class Approvals:
             self._make_approvals_optional(by, f"confirmed {proposer.name}'s proposal: approvals are optional")
 
     def _make_approvals_optional(self, by: Actor, did: str) -> None:
+        """Turn off the organisation's need for approvals, delete the proposal to do so, and notify the approvers."""
         set_approval_required(self._workspace.profile, required=False)
         self._optional_proposal_file.unlink(missing_ok=True)
         self._users.notify(by, did)
@@ -440,6 +449,7 @@ class Approvals:
         return self._workspace.root / "approvals-optional.json"
 
     def _approvers_with_passkey(self) -> list[Actor]:
+        """Return the organisation's users who have the role of approver and have registered a passkey."""
         return [each.actor for each in self._users.colleagues() if each.can_approve]
 
     def require_request(self, task: str, digest: str | None = None) -> ApprovalRequest:
@@ -456,11 +466,12 @@ class Approvals:
         return request
 
     def is_decided(self, request: ApprovalRequest) -> bool:
-        """Return whether an approver has decided on this approval request, with no later decision on the task since."""
+        """Return whether the approvers' most recent decision on the task is an answer to this approval request."""
         newest = next(iter(self.decisions(request.task)), None)
         return newest is not None and newest.asked.digest == request.digest
 
     def _store_and_log_decision(self, decision: Decision) -> Decision:
+        """Write an approver's decision to the task's next numbered JSON file, add it to the user log, and return it."""
         task = decision.asked.task
         with open_private(self._workspace.approvals / ".lock") as lock:
             portability.lock(lock, wait=True)
@@ -503,6 +514,7 @@ def set_approval_required(profile: Path, *, required: bool) -> None:
 
 
 def _utc_now_text() -> str:
+    """Return the current time in UTC as "YYYY-MM-DD HH:MM"."""
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d %H:%M")
 
 
@@ -515,11 +527,13 @@ def _checked_reason(why: str) -> str:
 
 
 def _write_private_json(file: Path, fields: dict[str, Any]) -> None:
+    """Write a dict to a JSON file atomically and durably, readable only by its owner; create the folder if needed."""
     file.parent.mkdir(mode=0o700, exist_ok=True)
     write_atomically(file, json.dumps(fields, indent=1, ensure_ascii=False) + "\n", mode=PRIVATE, durable=True)
 
 
 def _read_json_object(file: Path) -> dict[str, Any]:
+    """Return the JSON object in a file as a dict; raise `ApprovalError` if the file cannot be read or parsed."""
     try:
         return dict(json.loads(file.read_text(encoding="utf-8")))
     except (OSError, ValueError) as error:
@@ -527,6 +541,7 @@ def _read_json_object(file: Path) -> dict[str, Any]:
 
 
 def _approval_request_from_json(fields: dict[str, Any]) -> ApprovalRequest:
+    """Rebuild an `ApprovalRequest` from its stored JSON object."""
     declares = fields.get("declares")
     if declares is not None:
         declares = PendingDeclaration(**declares | {"reading": reading_of(declares["reading"])})

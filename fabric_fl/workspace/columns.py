@@ -18,10 +18,11 @@ MAX_BYTES = 900_000
 
 
 def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
-    """Return a table's headers and, if a target is named, the draft of its schema.
+    """Return a table file's headers and, if a target column is named, a proposed schema for the new-task form.
 
-    The result's `ranges` lists the columns whose plausible range a person must give. Each entry's `line` is how that
-    column's line begins in the schema's YAML, so that the page's script can insert the range there.
+    The result's `ranges` lists the columns for which the user must still enter a minimum and a maximum. In each entry,
+    `line` is the text with which that column's line starts in the schema's YAML, so that the page's script can find
+    the line and insert the range.
 
     Raises:
         TableError: The content is not a table, or has no such column.

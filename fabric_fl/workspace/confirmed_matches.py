@@ -70,6 +70,7 @@ class ConfirmedMatch:
 
 
 def _sorted_table_headers(table: Path, reading: ReadingOptions) -> list[str]:
+    """Return the column headers of a table file in alphabetical order."""
     return sorted(column.header for column in sample_columns(table, reading, 0))
 
 

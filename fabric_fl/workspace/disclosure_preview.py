@@ -64,12 +64,12 @@ def preview_disclosure(
     """Read a table as `participant run` would, and return a preview of what the organisation would disclose.
 
     Args:
-        task: The task, or that of its initial counts.
+        task: The task, or the preliminary task that collects column histograms for it.
         terms: The task's data specification.
-        file: The table.
+        file: The table's path.
         holdout: The share of the records to hold out.
-        reading: The table's reading options.
-        settings: The organisation's participant.json.
+        reading: The options for parsing the table and mapping its columns.
+        settings: The organisation's settings, from participant.json.
 
     Raises:
         FabricFLError: The table does not match the task's schema, or the organisation could not join with it.
@@ -117,7 +117,10 @@ def preview_disclosure(
 
 
 def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Iterator[str]:
-    """Yield a warning that lists the categories with only one to four people, and how to avoid revealing them."""
+    """Yield a warning that lists the categories with only one to four people, whom other members might infer.
+
+    The warning also says how to exclude the columns concerned. Nothing is yielded if `groups` is empty.
+    """
     if not groups:
         return
     columns = dict.fromkeys(group.properties[0][0] for group in groups if group.properties[0][0] != schema.target)
@@ -135,7 +138,10 @@ def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Ite
 def _linked_preview(
     terms: DataSpec, crossing: LinkedLayout, table: OwnTable, file: Path, owner: str
 ) -> DisclosurePreview:
-    """Return the disclosure preview for one party of a linked (vertical) analysis: its records and columns used."""
+    """Return the disclosure preview for one party of an analysis with vertically partitioned data.
+
+    It has the party's part of the schema, its number of records, and the headers of the columns that are not read.
+    """
     part = crossing.part(owner)
     if part is None:
         remedy = "Omit the table: your computer only helps to compute the result."

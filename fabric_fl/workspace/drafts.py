@@ -72,7 +72,7 @@ class Drafts:
         self._workspace = workspace
 
     def create(self, file: str, name: str, person: Actor | str, form: QuestionForm | None = None) -> Draft:
-        """Create and save a draft question about a stored table, optionally with a form that is already filled in."""
+        """Create and save a draft analysis of a stored table, optionally with a form that is already filled in."""
         now = datetime.datetime.now(datetime.UTC)
         owner, since = Actor.of(person), f"{now:%Y-%m-%d %H:%M}"
         draft = Draft(secrets.token_hex(8), file, name, owner.name, since, form or QuestionForm(), person_id=owner.id)
@@ -103,7 +103,7 @@ class Drafts:
         return draft
 
     def all(self) -> list[Draft]:
-        """Return all draft questions, including those already sent to other organisations, the newest first."""
+        """Return all draft analyses, including those already sent to other organisations, the newest first."""
         drafts = []
         for folder in self._workspace.drafts.iterdir():
             with suppress(DraftMissing):
@@ -111,7 +111,7 @@ class Drafts:
         return sorted(drafts, key=lambda draft: (draft.since, draft.id), reverse=True)
 
     def save(self, draft: Draft) -> None:
-        """Write a draft question to its JSON file in the workspace."""
+        """Write a draft analysis to its JSON file in the workspace."""
         text = json.dumps(asdict(draft), ensure_ascii=False, indent=1)
         write_atomically(self.folder(draft.id) / _DRAFT, text, mode=PRIVATE)
 
@@ -123,7 +123,7 @@ class Drafts:
         return folder / TASK
 
     def delete(self, draft_id: str) -> None:
-        """Delete a draft question and its task files, if it exists."""
+        """Delete a draft analysis and its task files, if it exists."""
         with suppress(DraftMissing):
             shutil.rmtree(self.folder(self.find(draft_id).id), ignore_errors=True)
 
@@ -133,4 +133,5 @@ class Drafts:
 
 
 def _draft_from_json(fields: dict[str, Any]) -> Draft:
+    """Rebuild a `Draft`, an analysis that an analyst is still preparing, from its stored JSON object."""
     return Draft(**fields | {"said": QuestionForm.from_json(fields["said"]), "asked": tuple(fields["asked"])})

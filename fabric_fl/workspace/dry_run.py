@@ -25,27 +25,30 @@ if TYPE_CHECKING:
 
 
 def planned_kind(task: Task) -> str:
-    """Return the kind of model that a task computes or, if it only collects initial counts, that its main task will.
+    """Return a task's kind of model or, for a preliminary task, the kind that the main task after it will have.
 
-    The main task's kind is read from the plan. If there is no plan, or it names no kind, the task's own kind is
-    returned.
+    A preliminary task only collects column histograms, and its analysis plan names the main task's kind. If it has no
+    plan, or the plan names no kind, the preliminary task's own kind is returned.
     """
     plan = DataSpec.from_text(task.data).plan if task.data and task.model.kind == COUNTS else None
     return task.model.kind if plan is None else str(plan.model.get("kind", COUNTS))
 
 
 def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, private: Path) -> list[SelectedRecords]:
-    """Dry-run a question's analyses on the local table, and return the records that each of them would use.
+    """Dry-run the planned analyses on the local table, and return the records that each of them would use.
 
-    Each analysis computes its first round's totals, so that errors show before joining. Nothing is sent.
+    Each analysis computes the sums that it would send in its first round, so that errors show before the organisation
+    joins. Nothing is sent.
 
     Args:
-        task: The analysis's task, which need not be on the ledger yet, or the task that collects its initial counts.
+        task: The analysis's task, which need not be on the ledger yet, or the preliminary task that collects column
+            histograms for it.
         terms: The task's data specification.
-        counts: The organisation's initial counts. They stand in for the other organisations' counts until those are
-            known.
+        counts: The histograms of this organisation's columns. Until the combined histograms are known, every other
+            organisation is assumed to have the same ones.
         table: The organisation's table.
-        private: The organisation's private folder. The dry run does not record there that an analysis has begun.
+        private: The organisation's private folder. Unlike a real run, the dry run does not add the analysis to the
+            history that is stored there.
 
     Raises:
         FabricFLError: An analysis fails on this table, as it later would in `participant run`.
@@ -60,7 +63,10 @@ def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, priva
 
 
 def _tasks_to_rehearse(task: Task, terms: DataSpec, counts: Counts) -> Iterator[Task]:
-    """Yield the tasks that a dry run must try: a question's analysis, and then its survival curves if planned."""
+    """Yield the tasks to dry-run on the local table: the main analysis, and then its survival curves if planned.
+
+    Nothing is yielded for a training task.
+    """
     name, kind, plan = name_of(task), planned_kind(task), terms.plan
     if not kind_of(kind).results:
         return

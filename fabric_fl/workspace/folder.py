@@ -23,7 +23,7 @@ class Workspace:
 
     @property
     def root(self) -> Path:
-        """Return the workspace's top folder, for files that belong to no single question, such as the users."""
+        """Return the workspace's top folder, which holds its subfolders and shared files such as the list of users."""
         return self._ensure_private_folder(self.profile / "desk")
 
     @property
@@ -33,7 +33,7 @@ class Workspace:
 
     @property
     def drafts(self) -> Path:
-        """Return the folder of questions that are being written."""
+        """Return the folder of the draft analyses that analysts are preparing."""
         return self._ensure_private_folder(self.root / "drafts")
 
     @property
@@ -48,7 +48,7 @@ class Workspace:
 
     @property
     def validations(self) -> Path:
-        """Return the folder of the results of validating models on the organisation's own patients."""
+        """Return the folder with the results of testing tasks' models on the organisation's local data."""
         return self._ensure_private_folder(self.root / "checks")
 
     @staticmethod

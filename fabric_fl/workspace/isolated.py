@@ -112,5 +112,6 @@ def _subprocess_main(
 
 
 def _table_too_large_error(why: str) -> TableError:
+    """Return the `TableError` (FL-DATA-SIZE) for a table that needed too much time or memory to read, as `why` says."""
     remedy = "Remove the columns and sheets that are not needed, and add it again."
     return TableError(f"this table could not be read: it {why}", code="FL-DATA-SIZE", remedy=remedy)

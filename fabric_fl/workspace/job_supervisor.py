@@ -120,15 +120,17 @@ class JobStore:
         file: str = "",
         reading: ReadingOptions | None = None,
     ) -> DesiredJob:
-        """Record that a job should run until its task has ended. The supervisor starts it.
+        """Record that the organisation's job for a task, a `participant run` process, should run until the task ends.
+
+        This only writes a file. `JobSupervisor` reads it and starts the process.
 
         Args:
-            task: The task's id.
-            words: Options of `participant run`, such as `--data`.
+            task: The task's ID.
+            words: Command-line options of `participant run`, such as `--data`.
             person: The name of the person who starts the job.
             file: The ID of a stored table to delete when the task has ended.
-            reading: The reading options. They can contain cell values, so they are passed in a file: every user of the
-                computer can read a process's arguments.
+            reading: The options for parsing the table. They can contain cell values, so they are passed in a file:
+                every user of the computer can read a process's arguments.
 
         Raises:
             JobError: A job for this task is already running.

@@ -38,15 +38,16 @@ def preview_table(
 ) -> TablePreview:
     """Match a table's columns to a task's schema, and return the preview that a data manager confirms.
 
-    Once all columns match, the preview also lists what the user must still answer about the table's patients.
+    Once all columns match, the preview also lists the questions that the user must still answer about the table, such
+    as which patients it contains.
 
     Args:
-        terms: The question's data specification.
-        file: The table.
-        reading: The reading options that the data manager has given so far.
-        known: Each column's mapping in an earlier table.
-        settings: The organisation's participant.json.
-        task: The task, whose analysis may have further questions about the table; None to omit those.
+        terms: The task's data specification.
+        file: The table's path.
+        reading: The options for parsing the table that the data manager has given so far.
+        known: How each schema column was mapped in an earlier table, to propose the same again.
+        settings: The organisation's settings, from participant.json.
+        task: The task, whose analysis may ask the user more about the table; None to omit those questions.
 
     Raises:
         TableError: The file is not a table.

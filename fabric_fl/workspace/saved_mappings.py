@@ -64,7 +64,10 @@ class ChoiceStore:
 
     @property
     def earlier_mappings(self) -> Mapping[str, EarlierMapping]:
-        """Return, for each schema column, the header, unit and value words that it was mapped to in earlier tables."""
+        """Return how each schema column was read from earlier tables, to propose the same for a new table.
+
+        Each entry has the table's header, the unit, and the cell texts that meant yes, no or each category.
+        """
         with suppress(OSError, ValueError, TypeError):
             fields = json.loads((self._workspace.root / _MAPPINGS_FILE).read_text(encoding="utf-8"))
             return {name: EarlierMapping(**known) for name, known in fields.items()}
@@ -112,10 +115,14 @@ class ChoiceStore:
 
 
 def _words_for_column(given: Mapping[str, str | Sequence[str]], name: str) -> list[str]:
-    """Return a column's entry in `given`, such as its cell texts that mean yes, as a list even if it is one string."""
+    """Return `given[name]`, the cell texts listed for a column, as a list; a single string becomes a list of one.
+
+    The list is empty if the column has no entry.
+    """
     words = given.get(name, ())
     return [words] if isinstance(words, str) else list(words)
 
 
 def _write_private_json(file: Path, fields: object) -> None:
+    """Write a value to a JSON file atomically, so that only the file's owner can read it."""
     write_atomically(file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)

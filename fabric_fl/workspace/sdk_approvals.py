@@ -25,22 +25,22 @@ _WHO = "A Python program"
 
 
 def require_no_refusal(profile: Path, question: str) -> None:
-    """Raise `ApprovalMissing` if an approver of this organisation has declined the question."""
+    """Raise `ApprovalMissing` if an approver has declined the task named `question`, or withdrawn its approval."""
     Approvals(Workspace(profile)).require_no_refusal(question)
 
 
 def approval_of(
     profile: Path, task: Task, table: OwnTable | None, given: str | None, warn: Callable[[str], None]
 ) -> str | None:
-    """Check that a Python program that uses the SDK may join a task in an organisation that requires approvals.
+    """Check that a Python program may join a task through the SDK, and return the digest of the approval for that.
 
-    Return the approval's digest, to be recorded on the ledger on joining. If the organisation's settings let programs
-    take part without an approval and there is none, warn, notify the approvers and return `given`.
+    The caller records the digest on the ledger when it joins. An organisation's settings may let programs join without
+    an approval. If they do and there is none, the function warns, notifies the approvers and returns `given`.
 
     Args:
         profile: The organisation's folder.
         task: The task that the program is about to join.
-        table: The trainer's table; None if it has other data.
+        table: The table on which the program trains; None if its data are not a table.
         given: The digest of an approval that the caller has already checked its data against; None if there is none.
         warn: Is called with a warning if the program takes part without an approval.
 
@@ -68,10 +68,10 @@ def approval_of(
 
 
 def _run_inputs(settings: ParticipantFile, table: OwnTable | None) -> RunInputs:
-    """Describe the data that a Python program passes to the SDK as `RunInputs`, to check it against an approval.
+    """Return the data file, holdout and parsing options of an SDK program's table, to compare them with an approval.
 
-    The result has the data file, the holdout and the parsing options. For data in memory, it has only the
-    organisation's settings, so an approval can cover only the task.
+    If there is no table, or its data are in memory and not in a file, the result has only the organisation's settings.
+    An approval can then be compared only with the task, and not with the data.
     """
     data, holdout = (None, None) if table is None else map(_str_to_path, table.source)
     if table is None or not isinstance(data, Path) or not isinstance(holdout, Path | float | None):

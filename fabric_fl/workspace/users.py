@@ -74,7 +74,7 @@ class Actor:
 
     @classmethod
     def of(cls, who: Actor | str) -> Actor:
-        """Return an `Actor` unchanged, or make one without an ID from a person's name."""
+        """Return `who` as an `Actor`: unchanged if it is one, or else a new `Actor` with that name and no user ID."""
         return cls(who) if isinstance(who, str) else who
 
     @classmethod
@@ -87,9 +87,10 @@ class Actor:
         return self.id == other.id if self.id and other.id else self.name.casefold() == other.name.casefold()
 
     def may_be(self, other: Actor) -> bool:
-        """Return whether `other` is this person or could log in as them, for the two-person rule of approvals.
+        """Return whether `other` is this person, or could log in as this person.
 
-        `other` could do so if they made this person's invitation link, with which a passkey is registered.
+        `other` could do so if they made this person's invitation link, with which a passkey is registered. The check
+        keeps one person from both requesting and giving an approval.
         """
         return self.is_same(other) or other.id in self.linked_by
 
@@ -142,7 +143,7 @@ class Colleague:
 
     @property
     def actor(self) -> Actor:
-        """This colleague as an `Actor`: the identity that is recorded with tables, requests and decisions."""
+        """This user's name and ID as an `Actor`, which is stored to record who added a table or asked for approval."""
         return Actor(self.name, self.id, self.linked_by)
 
 
@@ -341,16 +342,21 @@ class UserStore:
 
     @property
     def _approver_mark(self) -> Path:
-        """The path of a marker file that records that an approver once had a passkey, even if all are removed later."""
+        """The path of a marker file whose existence shows that the organisation has had an approver with a passkey.
+
+        The file remains even if all approvers are removed later.
+        """
         return self._workspace.root / "had-an-approver"
 
     def _with_new_invitation(self, colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
-        """Return a copy of a colleague with a new invitation link, and that link's secret token.
+        """Return a copy of a colleague's entry with a new invitation link, and that link's secret token.
 
-        The copy records who made the link (`by`), because that person could use it and so does not count as independent
-        of the colleague when approving. An administrator with a certificate is not recorded until the organisation has
-        had an approver: someone has to make the first links, and without an approver that administrator may approve
-        their own requests anyway.
+        The entry records who made the link (`by`). That person could use the link to log in as the colleague, so the
+        two do not count as separate people when one requests an approval and the other gives it.
+
+        The maker is not recorded if they have logged in with a certificate and the organisation has never had an
+        approver: someone has to make the first links, and without an approver that administrator may approve their own
+        requests anyway.
         """
         token, until = secrets.token_urlsafe(24), int(time.time()) + INVITATION_SECONDS
         is_founding = not self._approver_mark.exists() and not any(each.can_approve for each in self.colleagues())
@@ -385,6 +391,7 @@ def open_private(path: Path) -> IO[str]:
 
 
 def _token_sha256(token: str) -> str:
+    """Return the SHA-256, in hex, of an invitation link's token, which is stored instead of the token itself."""
     return hashlib.sha256(token.encode()).hexdigest()
 
 
@@ -410,6 +417,7 @@ def _checked_roles(roles: Iterable[str]) -> tuple[str, ...]:
 
 
 def _colleague_from_json(entry: dict[str, Any]) -> Colleague:
+    """Rebuild a `Colleague`, a user account with its roles and passkeys, from its entry in people.json."""
     passkeys = tuple(Passkey(**key) for key in entry["passkeys"])
     lists = {name: tuple(entry.get(name, ())) for name in ("linked_by", "link_makers")}
     return Colleague(**entry | lists | {"roles": tuple(entry["roles"]), "passkeys": passkeys})

@@ -80,7 +80,7 @@ class AccessRules:
     owner: int | None = None
 
     def origin(self, host: str) -> str:
-        """Return the address under which a browser called the page, given the request's Host header."""
+        """Return this server's origin (scheme, host and port) as a browser sees it, given the request's Host header."""
         return self.public or f"{'https' if self.secure else 'http'}://{host}".lower()
 
     def accepts(self, host: str) -> bool:
@@ -160,10 +160,11 @@ class SecurityMiddleware:
         return path in _WITHOUT_SESSION or path.startswith(_STATIC)
 
     async def _can_read_anonymously(self, scope: Scope, headers: Headers, token: str) -> bool:
-        """Return whether a request may read without a session.
+        """Return whether a request may read pages without a log-in.
 
-        A request may do so if it asks for /metrics with the metrics token, or comes straight over loopback from the
-        user who runs the server or owns its folder.
+        That is allowed for /metrics with the bearer token for metrics. If the access rules allow local reading, it is
+        also allowed over loopback, without a proxy, for the operating-system user who runs the server or owns the
+        organisation's folder.
         """
         if scope["path"] == _METRICS and self._authenticator.is_metrics_token(token):
             return True
@@ -210,6 +211,7 @@ class SecurityMiddleware:
         return None
 
     def _has_valid_csrf_token(self, headers: Headers, body: bytes, session: str) -> bool:
+        """Return whether a request has the session's CSRF token, in the header `X-Form-Token` or in its form body."""
         token = headers.get("x-form-token") or ""
         if not token and headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
             token = form(body).get("form_token", "")
@@ -292,4 +294,5 @@ def _replay_body(body: bytes, receive: Receive) -> Receive:
 
 
 def _error_json_response(status: int, code: str, message: str, remedy: str = "") -> JSONResponse:
+    """Return a JSON error response with this HTTP status, code and message; the remedy defaults to that of the code."""
     return JSONResponse({"code": code, "message": message, "remedy": remedy or _REMEDIES[code]}, status)

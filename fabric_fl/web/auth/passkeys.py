@@ -110,6 +110,7 @@ def verify_assertion(answer: str, passkey: Passkey, origin: str, challenge: byte
 
 
 def _parse_webauthn_response(answer: str) -> dict[str, Any]:
+    """Parse the JSON text of a browser's WebAuthn response; raise `PasskeyError` unless it is a JSON object."""
     try:
         response = json.loads(answer[:_MAX_RESPONSE_LENGTH])
     except ValueError as error:

@@ -190,10 +190,10 @@ class Authenticator:
 
     @property
     def users(self) -> UserStore:
-        """The store of invited colleagues.
+        """The store of the user accounts that log in with a passkey.
 
         Raises:
-            LoginError: This server accepts only log-ins with a certificate.
+            LoginError: This server has no such accounts, and accepts only log-ins with a certificate.
         """
         if self._users is None:
             raise LoginError("no colleagues have been invited here")
@@ -226,6 +226,7 @@ class Authenticator:
         return self._new_session_token(f"{_COLLEAGUE}{colleague.id}:{passkey}")
 
     def _new_session_token(self, who: str) -> str:
+        """Return a new signed session token that contains `who`, the user's identity, and a random part."""
         # the random part tells apart sessions that one person starts in the same second
         return str(self._sessions.dumps(f"{secrets.token_hex(8)}.{who}"))
 
@@ -327,7 +328,7 @@ class ExpiringStore:
         self._lock = threading.Lock()
 
     def put(self, name: str, text: str, seconds: float) -> bool:
-        """Store a string for some seconds. Return False if the name is already in use."""
+        """Store `text` under `name` for `seconds`, and return True; return False if the name is already in use."""
         now = time.monotonic()
         with self._lock:
             self._kept = {token: kept for token, kept in self._kept.items() if kept[1] > now}
@@ -337,7 +338,7 @@ class ExpiringStore:
             return True
 
     def take(self, name: str) -> str | None:
-        """Remove and return a string; None if it is missing or has expired."""
+        """Remove the string stored under `name`, and return it; None if there is none, or it has expired."""
         with self._lock:
             text, until = self._kept.pop(name, ("", 0.0))
         return text if until > time.monotonic() else None

@@ -174,10 +174,10 @@ def pictures(
     """Lay out the table and the charts of an analysis's result, such as a forest plot or risk curves.
 
     Args:
-        analysis: The analysis; None for a task that is not one, but has a results table.
+        analysis: The analysis that produced the results. If None, only the table is laid out.
         report: The task's results.
-        headline: The result in words, which decides what may be shown and what is emphasised.
-        curves_report: The survival curves that an earlier version computed in a second task.
+        headline: The summary of the result in words. The charts follow it in which estimates they show and emphasise.
+        curves_report: Survival curves from a separate task, in which earlier releases computed them.
     """
     table = Table(report.header, tuple(report.lines), report.notes)
     if analysis is None or not report.records:
@@ -291,7 +291,7 @@ class _Groups:
         )
 
     def _risk_scale(self, comparison: Comparison) -> Scale:
-        """Return the unit and rounding with which a chart writes the groups' risks, as in the result's text."""
+        """Return how a chart writes the compared groups' risks, such as "in 100", matching the result's sentences."""
         return self.analysis.measure.scale(comparison, difference=comparison.difference, is_shown=self.headline.claims)
 
     def _group_label(self, group: Group | Curve) -> str:
@@ -328,9 +328,10 @@ def _legacy_survival_curves(report: Report | None) -> Curves | None:
 def _time_axis_labels(times: Sequence[Time], horizon: Time | None) -> dict[int, str]:
     """Return the labels of a risk chart's time axis, by index into `times`, chosen so that they do not overlap.
 
-    Where labels would overlap, the start and the time horizon take priority, then times that are whole numbers.
+    If labels would overlap, priority goes to the start and to `horizon`, the time at which the analysis reports its
+    risks, and then to times that are whole numbers.
 
-    All labels are in one unit, which only the last label names.
+    All labels use the same unit, which is written only after the last one, as in "0", "1", "2 years".
     """
     unit, gap = (horizon or times[-1]).unit, times[-1].value * _TICK_GAP / 100
 
@@ -359,7 +360,8 @@ def _time_axis_labels(times: Sequence[Time], horizon: Time | None) -> dict[int, 
 def _few_points_note(curves: Curves, least: int) -> str:
     """Return a note that explains why risk curves have few time points; "" if they have 12 or more.
 
-    Curves in the format of earlier versions get no note.
+    The reason is privacy: each point needs at least `least` further events in every group. Curves that an earlier
+    release computed get no note.
     """
     points = len(curves.times) - 1
     if curves.is_pooled or points >= _FEW_POINTS:
@@ -377,7 +379,7 @@ def _risk_interval_text(scale: Scale, risk: Estimate) -> str:
 
 
 def _calibration_table(findings: Findings) -> Table | None:
-    """Return a table of predicted against observed risk, by range of risk; None if the findings have none."""
+    """Return a table of predicted against observed risk, by range of risk; None if the analysis has no calibration."""
     ranges = () if findings.prediction is None else findings.prediction.calibration
     if not ranges:
         return None

@@ -39,7 +39,10 @@ class Figure:
 
     @property
     def data(self) -> str:
-        """The figure as a data URI. A link would be lost when a word processor saves the page."""
+        """The figure's SVG as a base64 data URI, to embed it in the manuscript's HTML.
+
+        A linked image file would be lost when a word processor opens and saves the manuscript.
+        """
         return "data:image/svg+xml;base64," + base64.b64encode(self.svg.encode()).decode()
 
 

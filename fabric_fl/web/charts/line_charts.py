@@ -96,12 +96,12 @@ def plots(
     first_metric: str = "",
     order: Sequence[str] = (),
 ) -> list[Plot]:
-    """Return a line chart over rounds for each metric, with an overall line and a line for each validator.
+    """Return a line chart over rounds for each metric, with a line for each validator and one for all combined.
 
     Args:
-        measured: What the validators measured, by round.
-        guesses: Each metric's value for the simplest guess, drawn as a baseline.
-        first_metric: The first chart's metric. The loss follows it.
+        measured: The metrics that the validators measured, by round.
+        guesses: Each metric's value for a model that always predicts the same, drawn as a baseline.
+        first_metric: The metric of the first chart. The chart of the loss comes next.
         order: Organisations by MSP ID, so that each has the same colour in all charts.
     """
     (overall, label), digits = _overall_curves(measured), _decimals_for_metrics(measured)
@@ -200,7 +200,10 @@ def _svg_path(points: list[str]) -> str:
 
 
 def contribution_plot(scored: Contributions, order: Sequence[str] = ()) -> Plot | None:
-    """Return a line chart of each organisation's contribution over rounds; None with fewer than two scored rounds."""
+    """Return a line chart of how much each organisation's updates contributed over rounds, where 1 is average.
+
+    Return None if fewer than two rounds have been scored.
+    """
     curves = _lowest_and_highest_curves({msp_id: list(curve.items()) for msp_id, curve in scored.curves().items()})
     if all(len(curve) < 2 for curve in curves.values()):
         return None
@@ -217,8 +220,8 @@ def _line_chart(
 ) -> Plot:
     """Lay out a line chart of one metric over rounds, with a line for each key of `curves`.
 
-    A key is an MSP ID, a task ID, or "" for the overall line. `guess` adds a horizontal baseline. Values are shown with
-    `digits` decimals, or with two if it is None.
+    A key is an MSP ID, a task ID, or "" for the line that combines all validators. If `guess` is given, a horizontal
+    reference line is drawn at that value. Values are shown with `digits` decimals, or with two if it is None.
     """
     rounds = [round_ for curve in curves.values() for round_, _ in curve]
     values = [value for curve in curves.values() for _, value in curve]

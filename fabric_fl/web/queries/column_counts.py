@@ -59,8 +59,8 @@ def counted_columns(terms: DataSpec) -> tuple[CountedColumn, ...]:
 def question(terms: DataSpec) -> str:
     """Return a sentence that says what a task is meant to find out, given its data specification.
 
-    This is the question in the task's plan. Without a plan, the sentence names the actions that a policy decides
-    between, or else what the model predicts from which columns.
+    This is the research question in the task's plan. Without a plan, the sentence says which column the model predicts
+    from which others or, for a reinforcement learning policy, between which actions it chooses.
     """
     if terms.plan is not None:
         return terms.plan.question
@@ -121,7 +121,10 @@ def _missing_values_sentence(column: Column, count: int, least: int, *, target: 
 
 
 def _level_bars(names: list[str], counts: tuple[int, ...], fewest: int) -> tuple[Bar, ...]:
-    """Return a bar for each level of a categorical column, with counts below `fewest` shown as 0."""
+    """Return the bars of a categorical column's chart, one for each level, with its count and its share.
+
+    To protect small groups, a count below `fewest` is shown as 0.
+    """
     total, highest = sum(counts), max(counts, default=0)
     counts = tuple(count if count >= fewest else 0 for count in counts)
     return tuple(

@@ -48,10 +48,10 @@ def counts_for(reading: Snapshot, task: str) -> str | None:
 
 
 def as_people_see(reading: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLine, ...]:
-    """Reduce a list of task summaries to one for each question that an analyst has asked.
+    """Merge a list of task summaries so that a main task and its helper tasks appear as one entry.
 
-    A question can consist of several tasks, such as the initial counts and the main task. Only the summary of its
-    current task is kept, and that summary gets the question's name and state.
+    A helper task is, for example, the one that collects column histograms before the main task is created. Of each such
+    group, only the summary of the current task is kept, with the main task's name and the state of the whole group.
     """
     ledger = mirrored_ledger(reading)
     questions = ((line, Question.of(ledger, line.id)) for line in lines)

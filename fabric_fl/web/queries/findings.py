@@ -34,10 +34,11 @@ class Findings:
 
     @classmethod
     def of(cls, found: ScoreFindings, newest: int | None = None) -> Findings:
-        """Convert the warnings derived from scores, such as about zero, copied or harmful updates, for display.
+        """Return the warnings that a page shows about a task's updates, such as zero, copied or harmful ones.
 
-        `newest` is the number of recent rounds that were examined, or None if all were. Unless it is None, the note
-        that the scores cannot distinguish the members is dropped, because it needs all rounds.
+        `found` has the warnings, derived from the updates' scores. `newest` is the number of recent rounds that were
+        examined, or None if all were. The warning that the scores cannot rank the organisations is kept only if all
+        rounds were examined.
         """
         notes = tuple(note for note in found.notes if note != found.indistinct)
         return cls(found.idle, notes, found.indistinct if newest is None else None, newest)

@@ -66,7 +66,10 @@ def _total_tokens(reading: Snapshot, kind: type[Record]) -> int:
 def _records_with_open_first(
     reading: Snapshot, kind: type[Record], states: tuple[str, str]
 ) -> tuple[dict[str, Any], ...]:
-    """Return up to 100 orders or offers as JSON, beginning with those whose status is one of `states`."""
+    """Return up to 100 ledger records of `kind`, compute orders or token offers, as JSON objects.
+
+    The open ones, whose status is one of `states`, come first.
+    """
     rows = reading.rows(
         "SELECT value FROM record WHERE key >= ? AND key < ?"
         " ORDER BY json_extract(value, '$.status') NOT IN (?, ?), key LIMIT ?",

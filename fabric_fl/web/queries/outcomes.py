@@ -44,7 +44,11 @@ def task_outcome(reading: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
 
 @until_next_settlement
 def _assess_models(reading: Snapshot, name: str) -> TaskOutcome | None:
-    """Find a training task's best model, and the organisations whose loss has risen; None without metrics."""
+    """Find a training task's best model, and the organisations for which the model has become worse.
+
+    Worse means that the loss which the organisation measured is higher in the last measured round than in the first.
+    Return None if no metrics have been measured.
+    """
     spec = require_record(reading, Task, name)
     settled = medians(reading, name)
     result = outcome(spec.model.loss, spec.data, settled)

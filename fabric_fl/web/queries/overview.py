@@ -65,7 +65,7 @@ class Overview:
 def overview(
     reading: Snapshot, caller: Caller, following: MirrorProgress, findings: Sequence[Finding] = ()
 ) -> Overview:
-    """Return the network's overall status: health checks, running tasks, members, and the caller's pending actions."""
+    """Return the network's status: health checks, running tasks, members, and what this organisation has to do."""
     ledger = mirrored_ledger(reading, caller)
     tasks = []
     for task in running(reading, _TASKS):

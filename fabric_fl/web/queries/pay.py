@@ -106,9 +106,9 @@ class PaidSpan:
 
     @property
     def paid(self) -> tuple[int, int]:
-        """The range of tokens paid per round in this run of consecutive rounds, summed over the organisations.
+        """A lower and an upper bound on the tokens that one round of this span paid to all organisations together.
 
-        The pair is the sum of each organisation's lowest payment, and the sum of each one's highest payment.
+        The bounds are the sum of each organisation's lowest payment in these rounds, and the sum of the highest ones.
         """
         return sum(part.paid[0] for part in self.parts), sum(part.paid[1] for part in self.parts)
 
@@ -154,9 +154,9 @@ def _summarise_rounds(rounds: Sequence[PaidRound]) -> PaidSpan:
 
 
 def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
-    """Return sentences that explain how an organisation's payments in a task were calculated.
+    """Return sentences that explain how an organisation's token payments in a task were calculated.
 
-    Return None if the task has no scoring, or if more than 30 of its rounds have been paid out.
+    Return None if the task does not score updates, or has more than 30 paid-out rounds, which are too many to explain.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -184,7 +184,7 @@ def recent_contributions(reading: Snapshot, task: str) -> Contributions:
 
 
 def unpaid(reading: Snapshot, task: str) -> int:
-    """Return what is left of a task's reward budget."""
+    """Return how many tokens of a task's reward budget are still in escrow, and have not been paid out."""
     escrow = find_record(reading, Escrow, task)
     return escrow.amount if escrow else 0
 

@@ -76,9 +76,10 @@ class QuestionLine:
 
 
 def questions(reading: Snapshot) -> Iterator[Question]:
-    """Yield every question that analysts have asked on the ledger, the newest first.
+    """Yield every question on the ledger, the newest first.
 
-    A question groups a main task with its helper tasks, such as the one that collects the initial counts.
+    A question is an analyst's request for an analysis or for training. It groups a main task with its helper tasks,
+    such as the one that first collects histograms of the columns.
     """
     ledger = mirrored_ledger(reading)
     query = "SELECT task FROM call WHERE function = 'tasks:Create' ORDER BY block DESC, position DESC"
@@ -89,12 +90,12 @@ def questions(reading: Snapshot) -> Iterator[Question]:
 
 
 def is_training(question: Question) -> bool:
-    """Return whether a question's main task is a training task, not an analysis; False until it is created."""
+    """Return whether an analyst's request is for model training, not statistics; False until its main task exists."""
     return question.task is not None and _is_training_kind(question.task.model.kind)
 
 
 def training_tasks(reading: Snapshot) -> list[str]:
-    """Return the IDs of the training tasks: those that are running, then the others; the newest first in both."""
+    """Return the IDs of the tasks that train a model: first the running ones, then the rest, each newest first."""
     rows = reading.rows(
         "SELECT call.task, json_extract(task.value, '$.model.kind') FROM call"
         " JOIN record AS task ON task.key = ? || '/' || call.task"
@@ -106,14 +107,19 @@ def training_tasks(reading: Snapshot) -> list[str]:
 
 
 def _is_training_kind(kind: str) -> bool:
-    """Return whether a kind of model is trained, unlike an analysis, initial counts or a benefit comparison."""
+    """Return whether tasks with this kind of model are machine learning tasks.
+
+    Statistical analyses are not, nor are the helper tasks that collect column histograms or that compare a federated
+    model with locally trained ones.
+    """
     return kind not in (COUNTS, BENEFIT) and not kind_of(kind).results
 
 
 def question_line(reading: Snapshot, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:
-    """Return what pages show about an analyst's question: its name, text, progress, dates and its result's validity.
+    """Return what pages show about a question: its name, wording, progress, dates, and whether its result is valid.
 
-    A result is valid unless it was withdrawn or replaced.
+    A question is an analyst's request for an analysis or for training, with the ledger tasks that carry it out. Its
+    result is valid unless it was withdrawn or replaced.
 
     Raises:
         LedgerRefused: There is no such question.
@@ -143,7 +149,7 @@ def times_of(reading: Snapshot, task: str) -> tuple[int | None, int | None]:
 
 
 def _question_progress(ledger: FLLedger, question: Question, plan: Plan) -> Progress:
-    """Return a question's stage, such as waiting or answered, and which organisations are missing or have declined."""
+    """Return how far a requested task is, such as waiting or answered, and who has not joined it or has declined it."""
     if question.state not in (COUNTING, records.RUNNING):
         return Progress(ANSWERED if question.task is not None and ledger.head(question.name).j else ENDED)
     status = ledger.status(question.current.id)

@@ -51,7 +51,7 @@ def require_json(reading: Snapshot, kind: type[Record], *key: str | int) -> dict
     """Return the ledger record of this kind and key as a JSON object, or raise if there is none.
 
     Raises:
-        LedgerRefused: FL-RECORD-UNKNOWN where there is none.
+        LedgerRefused: The ledger has no such record (FL-RECORD-UNKNOWN).
     """
     record = find_json(reading, kind, *key)
     if record is None:
@@ -60,6 +60,7 @@ def require_json(reading: Snapshot, kind: type[Record], *key: str | int) -> dict
 
 
 def _unknown_record_error(kind: type[Record], key: Iterable[str | int]) -> LedgerRefused:
+    """Return the `LedgerRefused` error (FL-RECORD-UNKNOWN) that says the ledger has no record of this kind and key."""
     return LedgerRefused("FL-RECORD-UNKNOWN", f"there is no {kind.PREFIX} {' '.join(map(str, key))}")
 
 

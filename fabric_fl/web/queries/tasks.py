@@ -115,7 +115,7 @@ def task_list(reading: Snapshot, before: int | None = None, limit: int = PAGE) -
 
 
 def has_ended(reading: Snapshot, task: str) -> bool:
-    """Return whether the question named `task` is over: all its tasks have ended, and none is still to be created."""
+    """Return whether the task named `task` and its helper tasks have all ended, and none is still to be created."""
     return Question(mirrored_ledger(reading), task).has_ended
 
 

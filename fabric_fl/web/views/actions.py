@@ -130,10 +130,11 @@ def _continue_task(own: Organisation, form: FormFields) -> ActionResult[Task]:
 
 
 def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
-    """Return the object that manages the network's membership.
+    """Return the `Members` object with which this organisation invites, admits and dismisses other organisations.
 
     Raises:
-        FabricFLError: The network was not started from this machine, or `signs` is set and the server cannot sign.
+        FabricFLError: This web server has no access to the network's folder, or `signs` is set and the server may not
+            sign transactions.
     """
     if signs:
         require_signing(organisation)
@@ -147,13 +148,15 @@ def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
 
 
 def _admit(members: Members, who: str, words: str, *, inside: bool) -> ActionResult[Motion]:
-    """Vote to admit a new organisation, if the user has confirmed that its six verification words match.
+    """Vote to admit a new organisation, if the user has confirmed that its request to join is authentic.
+
+    To check that, the newcomer reads out by phone six words derived from its request, and the user compares them.
 
     Args:
         members: Manages the network's membership.
-        who: Request ID of the motion.
-        words: "same" if the user has confirmed that the newcomer read out the same six words.
-        inside: Whether the user has confirmed the newcomer's private addresses.
+        who: The ID of the motion to admit the organisation.
+        words: "same" if the user has confirmed that the six words match.
+        inside: Whether the user accepts that the newcomer's servers have loopback or private network addresses.
 
     Raises:
         FabricFLError: The words differ.
@@ -349,8 +352,8 @@ class Outcomes:
 def may_decide(request: Request, organisation: Organisation | None, decision: str) -> bool:
     """Return whether the request's user may perform the action named `decision`, such as "vote".
 
-    The user needs the action's role, and the server must be able to sign transactions. The action of taking part in a
-    task needs only the role of data manager.
+    The user must have the role that the action requires, and this web server must be allowed to sign transactions. As
+    an exception, joining a task requires only that the user is a data manager.
     """
     if decision == _PART:
         return DATA_MANAGER in request_roles(request)

@@ -178,9 +178,10 @@ def _login_method(who: Person) -> str:
 
 
 def _changes_since_approval(approval_request: ApprovalRequest | None, before: Decision | None) -> tuple[str, ...]:
-    """Return sentences on how a newly requested table differs from the last approved one.
+    """Return sentences on how the table in a new approval request differs from the table approved in `before`.
 
-    The result is empty unless the plan and the column mapping are still those that were approved.
+    The result is empty if the request is the one that was approved, or if the task's plan or the column mapping has
+    changed as well.
     """
     if approval_request is None or before is None or before.asked.digest == approval_request.digest:
         return ()

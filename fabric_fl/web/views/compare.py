@@ -79,7 +79,11 @@ def _differing_settings(tasks: Sequence[Mapping[str, Any]]) -> dict[str, tuple[s
 
 
 def _format_setting(value: Any, variant: int) -> str:
-    """Format a setting's value for the table that compares tasks; a long value is replaced by the label "variant N"."""
+    """Format a task's setting for a cell of the table that compares tasks.
+
+    A value that is too long for a cell is shown as "variant N", with `variant` as N, so that users still see which
+    tasks have the same value.
+    """
     if value is None:
         return NOTHING
     if isinstance(value, list | tuple):

@@ -111,10 +111,11 @@ class ClosingReport:
     def to_html(self, command: str) -> str:
         """Return the report as a self-contained, printable HTML page.
 
-        For an analysis, it embeds the committed totals, from which the browser recomputes the result.
+        If possible, the page of an analysis embeds the sums over all organisations' records that were committed as its
+        model, and a script that recomputes the result from them in the reader's browser.
 
         Args:
-            command: The command that regenerates the report, which is shown in it.
+            command: The command line that regenerates the report, which is printed in the report.
         """
         from fabric_fl.web.rendering import environment, styles
         from fabric_fl.web.standalone import render_standalone
@@ -175,17 +176,18 @@ def closing_report(
     findings: Findings | None = None,
     measured: Mapping[int, RoundMetrics] | None = None,
 ) -> ClosingReport:
-    """Build a task's final report from the ledger: its question, result, contributions, payments and warnings.
+    """Build a task's final report from the ledger: its aim, result, contributions, payments and warnings.
 
     Args:
         ledger: The ledger, or a copy of it.
         task: ID of the task.
-        read: Fetches a task's committed model by its number; None if no store can be reached.
-        own: The result of this organisation's own comparison.
-        began_ms: When the task was created: milliseconds since 1970.
+        read: Fetches a task's committed model by its number; None if no blob store can be reached.
+        own: A sentence that compares the federated model with one trained only on this organisation's data.
+        began_ms: When the task was created, in milliseconds since 1970.
         ended_ms: When its newest model was committed.
-        findings: What the scores show, if the caller knows it. Otherwise all opened scores are read.
-        measured: The metrics of the rounds to draw, if the caller knows them. Otherwise those of all rounds are read.
+        findings: Which organisations sent zero, copied or harmful updates. If None, this is derived from the scores on
+            the ledger.
+        measured: The metrics to draw, by round. If None, those of all rounds are read from the ledger.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -240,9 +242,10 @@ def closing_report(
 
 
 def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTotals | None:
-    """Return the data with which a browser can recompute an analysis's results; None if it cannot recompute them.
+    """Return the data from which a reader's browser can recompute an analysis's results; None if that is not possible.
 
-    The data are the encoded model, which holds the organisations' combined totals, and metadata about the analysis.
+    The data are the analysis's encoded model, which holds sums over all organisations' records, and metadata that tell
+    the script how to interpret those sums.
     """
     from fabric_fl.aggregation import encode
     from fabric_fl.analyses.browser_data import recomputation_metadata
@@ -255,4 +258,5 @@ def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTota
 
 
 def _utc_date_from_ms(time_ms: int | None) -> datetime.date | None:
+    """Convert milliseconds since 1970 to a date in UTC; None stays None."""
     return None if time_ms is None else datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC).date()

@@ -178,7 +178,11 @@ def home_route(
 
 
 def _training_card(view: View, name: str) -> TrainingCard:
-    """Return the home page's card for a training task: its summary, ranked contributions and bad updates."""
+    """Return the home page's card for a training task.
+
+    It has the task's summary, the organisations ranked by contribution, and warnings about zero, copied or harmful
+    updates.
+    """
     scored = queries.recent_contributions(view.snapshot, name)
     values = [(who, total.contribution) for who, total in scored.totals.items() if total.contribution is not None]
     ranked = dict(sorted(values, key=lambda item: -item[1]))
@@ -186,10 +190,10 @@ def _training_card(view: View, name: str) -> TrainingCard:
 
 
 def _needs_first_setup(snapshot: Snapshot, me: str, *, has_people: bool) -> bool:
-    """Return whether an organisation still needs the first-time set-up page.
+    """Return whether the organisation `me` still needs the first-time set-up page.
 
-    It does if it has not registered on the ledger, or if it has not set up its users and is neither the creator nor a
-    trainer of any task.
+    It needs the page if it has not registered on the ledger. A registered organisation needs it only if it has not set
+    up its users (`has_people` is False) and has never created a task or been a trainer in one.
     """
     if find_record(snapshot, Participant, me) is None:
         return True
@@ -199,19 +203,22 @@ def _needs_first_setup(snapshot: Snapshot, me: str, *, has_people: bool) -> bool
 
 
 def _unsent_drafts(workspace: Workspace, who: Actor) -> list[Draft]:
-    """Return up to three draft questions that a user has begun and not yet sent to the other organisations."""
+    """Return up to three draft analyses that a user has begun and not yet sent to the other organisations."""
     return [draft for draft in Drafts(workspace).all() if draft.owner.is_same(who) and not draft.task][:3]
 
 
 def _pending_approval_requests(workspace: Workspace, snapshot: Snapshot) -> list[approvals.ApprovalRequest]:
-    """Return the approval requests that await a decision, for questions that have not ended."""
+    """Return the approval requests that await an approver's decision, except those for tasks that have ended."""
     return [
         request for request in Approvals(workspace).pending_requests() if not queries.has_ended(snapshot, request.task)
     ]
 
 
 def _declined_requests(workspace: Workspace, snapshot: Snapshot, it: queries.Overview, who: Actor) -> list[Decision]:
-    """Return the decisions in which a colleague has declined this user's approval request for a running task."""
+    """Return the refusals of approval requests that the user `who` helped to prepare, for tasks that still run.
+
+    A refusal is omitted if the user made it, or if a new request has been made since.
+    """
     running = {queries.counts_for(snapshot, task.id) or task.id for task in it.tasks}
     decided = Approvals(workspace)
     refusals = filter(None, map(decided.refusal, sorted(running)))
@@ -220,22 +227,25 @@ def _declined_requests(workspace: Workspace, snapshot: Snapshot, it: queries.Ove
 
 
 def _is_not_follow_up(snapshot: Snapshot, task: str) -> bool:
-    """Return whether a task is a main task or its initial counts, and not a follow-up such as survival curves."""
+    """Return False for a task that is created automatically after another one has its result, and otherwise True.
+
+    Such a follow-up task computes survival curves, or compares the federated model with locally trained ones.
+    """
     return not follows_result(require_record(snapshot, Task, task))
 
 
 def _question_text(snapshot: Snapshot, task: str) -> str:
-    """Return the question that a task's plan asks, in words; the task's name if it has no plan."""
+    """Return the research question in a task's analysis plan; the task's name if it has no plan."""
     question = Question.of(mirrored_ledger(snapshot), task)
     terms = terms_of(question.current.data) if question.exists else None
     return question.name if terms is None or terms.plan is None else terms.plan.question
 
 
 def _latest_result(snapshot: Snapshot, pages: Pages, trained: Sequence[str]) -> QuestionResult | None:
-    """Return the question and headline result of the newest ended task, for the home page; None if there is none.
+    """Return the research question and result summary of the newest ended analysis, for the home page, or else None.
 
-    Only the newest `_TASKS_SEARCHED` tasks are searched. Tasks whose IDs are in `trained` are skipped, as are tasks
-    without a result and results that were withdrawn or replaced.
+    Only the newest `_TASKS_SEARCHED` tasks are searched. The training tasks, whose IDs are in `trained`, are skipped,
+    as are tasks without a result and results that were withdrawn or replaced.
     """
     ledger = mirrored_ledger(snapshot)
     validities = Validities(ledger)

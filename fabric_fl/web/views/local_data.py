@@ -159,7 +159,10 @@ def data_routes(
 
 
 def _disclosure_times(snapshot: Snapshot, me: str) -> Mapping[tuple[str, str], Span]:
-    """Return when the organisation first and last sent data-derived values, by task and contract function."""
+    """Return when the organisation `me` first and last disclosed something on the ledger, by (task, contract function).
+
+    Only the functions that disclose its information count, such as those that publish an update or declare a data set.
+    """
     query = "SELECT task, function, min(time_ms), max(time_ms) FROM call WHERE msp_id = ? GROUP BY task, function"
     disclosing = {function for functions in CALLS.values() for function in functions}
     return {

@@ -115,10 +115,11 @@ class LeavePage(Page):
 
 
 def newcomers(snapshot: Snapshot, organisation: Organisation) -> Newcomers:
-    """Return the organisations that ask to join the network, for the members page.
+    """Return the organisations that ask to join the network, for the page that lists the members.
 
-    The result has the requests on which no member has voted yet, and display names for the organisations whose
-    admission is being voted on. It is empty if the server cannot sign, or the ledger cannot be reached.
+    The result has the requests to join on which no member has voted yet. If admissions are being voted on, it also has
+    the display names of those applicants and of the members. It is empty if this web server may not sign transactions
+    or does not manage the membership, or if the ledger cannot be reached.
     """
     motions, members = [*records_under(snapshot, Motion)], organisation.members
     voted = [each.request_id for each in motions if each.kind == ADMIT and each.votes and not each.carried]

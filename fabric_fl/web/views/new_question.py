@@ -159,15 +159,16 @@ class _QuestionHandlers:
         self._read = AsyncLRUCache(_CACHE_SIZE)
 
     def start(self, request: Request) -> Response:
-        """Show the first page of a new or corrected question, on which the analyst chooses a table file."""
+        """Show the first page for drafting a new or corrected analysis, on which the analyst chooses a table file."""
         replaces = request.query_params.get("replaces", "")
         earlier = queries.question(self._task_to_correct(replaces)[1]) if replaces else ""
         return self._pages.show(request, BeginPage(replaces=replaces, earlier=earlier))
 
     async def begin(self, request: Request) -> Response:
-        """Create a draft question for the table that was just added, and redirect to its form.
+        """Create a draft analysis of the table that the analyst has just added, and redirect to the draft's form.
 
-        A correction starts with the answers and the organisations of the question that it replaces.
+        If the query parameter `replaces` names an earlier analysis to correct, the draft starts with that analysis's
+        form entries and invited organisations.
         """
         who, replaces = logged_in(request).actor, request.query_params.get("replaces", "")
         file = self._files.of(who, form(await request.body()).get("file", ""))
@@ -177,7 +178,7 @@ class _QuestionHandlers:
         return RedirectResponse(f"/ask/{draft.id}", 303)
 
     async def show(self, request: Request) -> Response:
-        """Show the form of a draft question, with the table's columns as they were interpreted."""
+        """Show the form of a draft analysis, with the columns that were detected in its table."""
         draft = self._own_draft(request)
         if draft.task:
             return RedirectResponse(f"/tasks/{draft.task}", 303)
@@ -187,7 +188,7 @@ class _QuestionHandlers:
         return await run_in_threadpool(self._pages.show, request, page)
 
     async def save(self, request: Request) -> Response:
-        """Save the posted form in the analyst's draft question, and redirect to the form or on to the plan."""
+        """Save the posted form in a draft analysis; redirect back to the form, or on to the review of the plan."""
         fields = form(await request.body())
         shown = (await self._try_interpret_draft(self._own_draft(request)))[0]
         draft = self._own_draft(request)  # another form may have been stored meanwhile
@@ -232,7 +233,10 @@ class _QuestionHandlers:
         return await run_in_threadpool(self._pages.show, request, page)
 
     async def sent(self, request: Request) -> Response:
-        """Save a draft's invited organisations, deadline and message, and create its task if Send was pressed."""
+        """Handle the last form of a draft analysis: save the invited organisations, deadline and message to them.
+
+        If the user has pressed Send, the analysis's task is also created on the ledger.
+        """
         draft, fields = self._own_draft(request), form(await request.body())
         invited = tuple(name.removeprefix("ask:") for name in fields if name.startswith("ask:"))
         own = self._service.caller.msp_id
@@ -250,7 +254,7 @@ class _QuestionHandlers:
         return RedirectResponse(f"/tasks/{task}{'/part' if goes_on else ''}", 303)
 
     async def forget(self, request: Request) -> Response:
-        """Delete a draft question that has not been sent, and its table."""
+        """Delete a draft analysis that has not been sent to the other organisations, and the draft's data table."""
         draft = self._own_draft(request)
         if not draft.task:
             self._files.delete(draft.file)
@@ -258,7 +262,7 @@ class _QuestionHandlers:
         return RedirectResponse("/", 303)
 
     async def _check_and_send(self, draft: Draft) -> str:
-        """Check a draft question with a dry run, create its task on the ledger, and return the question's name."""
+        """Check a draft analysis with a dry run, create its task on the ledger, and return the analysis's name."""
         require_signing(self._organisation)
         understood = await self._interpret_draft(draft)
         if not understood.schema:
@@ -269,9 +273,10 @@ class _QuestionHandlers:
         return await run_in_threadpool(self._create_task, draft, made, understood.reading)
 
     def _create_task(self, draft: Draft, made: TaskDraft, reading: ReadingOptions) -> str:
-        """Create a draft's task, or first that of its initial counts, on the ledger, and return the question's name.
+        """Create the task of a draft analysis on the ledger, and return the analysis's name.
 
-        The analyst's table and its parsing options are saved as the organisation's choice for taking part.
+        If the analysis needs column histograms, the preliminary task that collects them is created first. The analyst's
+        table and parsing options are saved, as the data with which this organisation will take part.
         """
         # stored first, so that `resume_sent_questions` can resume after a crash
         self._drafts.save(replace(draft, task=made.spec["id"]))
@@ -286,14 +291,14 @@ class _QuestionHandlers:
         return name_of(task)
 
     def _own_draft(self, request: Request) -> Draft:
-        """Return the draft question whose ID is in the request's URL; raise unless the logged-in user wrote it."""
+        """Return the draft analysis whose ID is in the request's URL; raise unless the logged-in user wrote it."""
         return self._drafts.of(logged_in(request).actor, request.path_params["draft"])
 
     def _task_to_correct(self, name: str) -> tuple[Task, DataSpec]:
-        """Return the task and data specification of an earlier question that this organisation wants to replace.
+        """Return the task and data specification of an earlier analysis that this organisation wants to correct.
 
         Raises:
-            FabricFLError: There is no such question, or another organisation has asked it.
+            FabricFLError: There is no such analysis, or another organisation has created it.
         """
         with self._service.snapshot() as snapshot:
             task = Question(mirrored_ledger(snapshot), name).current
@@ -304,12 +309,18 @@ class _QuestionHandlers:
         return task, terms
 
     def _initial_form(self, replaces: str) -> QuestionForm:
-        """Return the starting values of a question's form: blank, or those of the question that it `replaces`."""
+        """Return the starting values of the form for a new analysis.
+
+        The form is blank, unless `replaces` names an earlier analysis to correct, whose entries are then copied.
+        """
         initial = QuestionForm.correcting(replaces, self._task_to_correct(replaces)[1]) if replaces else QuestionForm()
         return replace(initial, reading=ReadingOptions(missing=self._choices.missing_words))
 
     async def _interpret_draft(self, draft: Draft) -> InterpretedQuestion:
-        """Read a draft's table in a subprocess, and return the schema and question that follow from it and the form."""
+        """Return the schema and the analysis that follow from a draft's data table and the analyst's form entries.
+
+        The table is read in a subprocess, and the result is cached.
+        """
         file, history = self._files.find(draft.file), None
         if self._job_services is not None:
             with self._service.snapshot() as snapshot:
@@ -319,14 +330,20 @@ class _QuestionHandlers:
         return understood
 
     async def _try_interpret_draft(self, draft: Draft) -> tuple[InterpretedQuestion | None, TableError | None]:
-        """Return (the draft's table and form as interpreted, None), or (None, error) if the table cannot be read."""
+        """Return (result of `_interpret_draft`, None), or (None, error) if the draft's table cannot be read.
+
+        The result is the schema and the analysis that follow from the draft's table and the analyst's form entries.
+        """
         try:
             return await self._interpret_draft(draft), None
         except TableError as error:
             return None, self._files.find(draft.file).page_error(error)
 
     async def _build_and_dry_run(self, draft: Draft, understood: InterpretedQuestion) -> tuple[TaskDraft, Verdict]:
-        """Build a draft question's task; return it with the verdict of dry runs on the contract and the local table."""
+        """Return the task of a draft analysis, and the verdict on whether it could be created and run.
+
+        The verdict comes from two dry runs: of the contract's task creation, and of the analysis on the local table.
+        """
 
         def judged() -> tuple[TaskDraft, Verdict]:
             with self._service.snapshot() as snapshot:
@@ -353,9 +370,9 @@ class _QuestionHandlers:
         return Task.from_json({**made.spec, "sponsor": self._service.caller.msp_id})
 
     def _with_defaults(self, draft: Draft, active: list[str]) -> Draft:
-        """Return a draft question with defaults for the invited organisations and the last day for joining, if unset.
+        """Return a draft analysis with defaults for the invited organisations and the last day for joining, if unset.
 
-        By default, this organisation and all `active` ones are invited, and they have six weeks to join.
+        By default, this organisation and those in `active` (MSP IDs) are invited, and they have six weeks to join.
         """
         own = self._service.caller.msp_id
         invited = draft.asked or (own, *(msp_id for msp_id in active if msp_id != own))
@@ -366,7 +383,7 @@ class _QuestionHandlers:
         return replace(draft, asked=invited, until=until)
 
     def _task_draft(self, snapshot: Snapshot, draft: Draft, understood: InterpretedQuestion) -> TaskDraft:
-        """Write a draft question's task file and schema file, and parse them into a `TaskDraft`."""
+        """Write the task file and schema file of an analysis drafted in the web form; return them as a `TaskDraft`."""
 
         def is_taken(name: str) -> bool:
             return Question(mirrored_ledger(snapshot), name).exists
@@ -375,7 +392,7 @@ class _QuestionHandlers:
         return read_task_file(self._drafts.write_task(draft, text, understood.schema))
 
     def _dry_run_creation(self, snapshot: Snapshot, draft: Draft, made: TaskDraft) -> Verdict:
-        """Return whether a question's task could be created: it has enough trainers, and the contract accepts it."""
+        """Return whether a draft's task could be created: enough organisations are invited, and the contract agrees."""
         if len(draft.asked) < MIN_GROUP_SIZE:
             few = f"only {in_words(len(draft.asked))} would take part, and each could work out another's totals"
             remedy = f"Choose at least {in_words(MIN_GROUP_SIZE)} organisations, including your own."
@@ -384,13 +401,14 @@ class _QuestionHandlers:
 
 
 def resume_sent_questions(service: Service, workspace: Workspace, organisation: Organisation) -> None:
-    """After a server restart, create any missing main task of a question that was sent to the other organisations.
+    """After a server restart, finish creating the analyses that this organisation has sent to the others.
 
-    Questions that have ended are skipped. A failure is logged, and not raised.
+    An analysis's main task is created only after a preliminary task has collected column histograms, so a restart can
+    leave it missing. Analyses that have ended are skipped. A failure is logged, and not raised.
 
     Args:
         service: Shared state, with the copy of the ledger.
-        workspace: The workspace that stores the questions.
+        workspace: The workspace that stores the analyses' task files.
         organisation: The organisation in whose name the tasks are created.
     """
     drafts = Drafts(workspace)
@@ -403,9 +421,10 @@ def resume_sent_questions(service: Service, workspace: Workspace, organisation: 
 
 
 def _is_task_still_to_create(service: Service, task: str) -> bool:
-    """Return whether a question's main task is missing from the ledger although the question has not ended.
+    """Return whether the task named `task` is not on the ledger yet, although the request for it is still open.
 
-    The call blocks until the local copy of the ledger can be read.
+    This is the case while a preliminary task collects the column histograms that the task needs. The call blocks until
+    the local copy of the ledger can be read.
     """
     while True:
         with suppress(CopyMissing), service.snapshot() as snapshot:

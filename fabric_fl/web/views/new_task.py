@@ -85,7 +85,10 @@ class NewTaskPage(NonRefreshingPage):
 
 
 def creation_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
-    """Return the routes of the new-task form: show it, draft columns, download the task's files, and create it."""
+    """Return the routes of the form for a new training task.
+
+    They show the form, propose a schema from a table's columns, download the task as a ZIP file, and create the task.
+    """
 
     def draft(snapshot: Snapshot, sent: QueryParams, *, whole: bool) -> tuple[dict[str, Any], TaskDraft]:
         """Return the form's fields, filled in, and the task that they describe."""
@@ -201,11 +204,13 @@ def _form_values(snapshot: Snapshot, sent: QueryParams) -> dict[str, Any]:
 
 
 def _masking_fields(choice: str | None, groups: str, parts: str) -> dict[str, str]:
-    """Convert the new-task form's choice of masking (secure aggregation) to the values of its masking fields.
+    """Return the new-task form's field values that follow from the user's choice of masking (secure aggregation).
 
-    `choice` says whether updates are masked all together, masked in groups, or left unmasked so that each can be
-    scored. The result has that choice as `updates`, and any values of the form fields `groups` and `parts` that it
-    overrides. If the form has no such choice, the choice is inferred from those two fields.
+    `choice` says whether all updates are masked as one group, masked in several groups, or left unmasked so that each
+    can be scored. The field `groups` is empty for no masking, and the field `parts` is the number of groups.
+
+    The result has the choice under the key `updates`, and new values for those two fields if the choice requires them.
+    If `choice` is None, it is inferred from the two fields.
     """
     is_one = parts in ("", "1")
     if choice == _MASKED:

@@ -1,4 +1,4 @@
-"""The web page that guides an invited organisation through joining: try the model, send a request, become a member.
+"""The web page on which an invited organisation joins the network: it tests a sample model and asks to be admitted.
 
 There is no log-in. Instead, the page's address contains an unguessable token.
 """
@@ -47,7 +47,7 @@ class Invited(Protocol):
 
     @property
     def model(self) -> str:
-        """A model that the invited organisation can try on its own data, in base64; "" if there is none."""
+        """A sample model that the invited organisation can test on its own data, in base64; "" if there is none."""
         ...
 
 
@@ -74,7 +74,11 @@ class Joining(Protocol):
 
     @property
     def state(self) -> str:
-        """How far the organisation is with joining the network: new, invited, preparing, asked or member."""
+        """The stage of joining the network that the organisation has reached.
+
+        It is "new" (no invitation yet), "invited", "preparing" (its keys and its request to join are being made),
+        "asked" (the request is made) or "member".
+        """
         ...
 
     @property
@@ -89,7 +93,7 @@ class Joining(Protocol):
 
     @property
     def next(self) -> str:
-        """The command to run next, once the organisation is a member."""
+        """The command line that the page tells the user to run once their organisation has joined the network."""
         ...
 
     def take(self, content: str) -> None:
@@ -97,11 +101,11 @@ class Joining(Protocol):
         ...
 
     def tried(self, table: Path) -> str:
-        """Evaluate the model in the invitation on a local table, and return the result as text."""
+        """Evaluate the sample model that came with the invitation on a local table, and return the result as text."""
         ...
 
     def ask(self, name: str, contact: str, host: str, blobs: str) -> None:
-        """Start creating the organisation's keys and its request to join."""
+        """Start creating the new organisation's keys, and its request to be admitted to the network."""
         ...
 
     def request(self) -> bytes:

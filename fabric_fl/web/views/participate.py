@@ -108,9 +108,9 @@ class JobServices:
             self._delete_table_if_unused(task, desired.file)
 
     def forget_ended(self, has_ended: Callable[[str], bool]) -> None:
-        """Clean up after questions that have ended: stop their failed jobs, and delete their stored tables and drafts.
+        """Clean up after tasks that have ended: stop their failed jobs, and delete their stored tables and drafts.
 
-        A table that an unfinished job still reads is kept, and so is its draft.
+        A table that an unfinished job still reads is kept, and so is the draft analysis of that table.
         """
         for desired in self.jobs.desired_jobs():
             state = self.jobs.state(desired.task)
@@ -136,7 +136,10 @@ class JobServices:
         return True
 
     def consent(self, task: str) -> Consent:
-        """Return whether the organisation may join a task with the table and plan of its latest approval request."""
+        """Return whether approvers let the organisation join a task: yes, no, not yet, or no approval is needed.
+
+        An approval counts only if it applies to the table and the analysis plan of the task's latest approval request.
+        """
         request = self.approvals.latest_request(task)
         return self.approvals.consent(
             task,
@@ -145,10 +148,10 @@ class JobServices:
         )
 
     def rehearse(self, task: Task, file: StoredTable, reading: ReadingOptions) -> tuple[str, ...]:
-        """Dry-run a task on a stored table without sending anything, and return warnings to read before joining.
+        """Dry-run a task on a stored table without sending anything, and return warnings for the user before joining.
 
         Raises:
-            TableError: The table cannot be used for the task, as `participant run` would find later.
+            TableError: The table cannot be used for the task, so `participant run` would fail on it later.
         """
         preview = _examine_in_subprocess(task, self.run_inputs(task.to_json(), TABLE, file, reading)).preview
         if preview is not None and preview.obstacle is not None:
@@ -303,7 +306,7 @@ class PartPage(Page):
 
 
 def part_routes(service: Service, pages: Pages, organisation: Organisation, job_services: JobServices) -> list[Route]:
-    """Return the routes on which a data manager adds a table to a task, starts or stops its job, or declines it."""
+    """Return the routes on which a data manager joins a task with a table, stops taking part, or declines the task."""
     me = service.caller.msp_id
     looked = AsyncLRUCache(16)
 
@@ -484,7 +487,10 @@ def _approval_status(job_services: JobServices, task: str, record: Task) -> Appr
 
 
 def _current_step(state: JobState | None, table: TablePreview | None, approval: Approval | None) -> str:
-    """Return the step of joining a task that the page highlights: file, columns, approval or running."""
+    """Return which step the page for joining a task highlights.
+
+    The steps are choosing a data file, mapping its columns, waiting for an approval, and running the job.
+    """
     if state is None:
         return _COLUMNS if table else _FILE
     is_stopped = (
@@ -496,5 +502,8 @@ def _current_step(state: JobState | None, table: TablePreview | None, approval: 
 
 
 def preview_fingerprint(table: TablePreview) -> str:
-    """Return a fingerprint of a table's preview, by which a submitted form proves what the user has seen."""
+    """Return a text that identifies the column mapping and parsing options shown in a table's preview.
+
+    The form sends it back, so that the server can check that the user has confirmed the current preview.
+    """
     return json.dumps([sorted(table.reading.arguments()), table.complete])

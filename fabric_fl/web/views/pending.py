@@ -58,7 +58,7 @@ class SentPage(Page):
 
 
 def sent_page(view: View, question: Question) -> SentPage:
-    """Return the page of a question that has no result yet: whom it waits for, and what the user can do."""
+    """Return the page of a task that has no result yet: which organisations it waits for, and what the user can do."""
     line, me, task = view.line(question), view.caller.msp_id, question.current
     progress = line.progress
     steps = [step for step in queries.steps(view.snapshot, view.caller) if step.task == line.name and me in step.who]
@@ -81,7 +81,10 @@ def sent_page(view: View, question: Question) -> SentPage:
 
 
 def _earlier_question_durations(view: View) -> Iterator[float]:
-    """Yield the seconds from asking to result of each finished question with initial counts, the newest first."""
+    """Yield how many seconds each finished analysis or training took from request to result, the newest first.
+
+    Only those that began with a preliminary task to collect column histograms are included.
+    """
     for earlier in questions(view.snapshot):
         if earlier.counts is not None and earlier.state == FINISHED:
             (created, _), (_, answered) = (

@@ -59,12 +59,12 @@ class Preview:
 
     @property
     def is_analysis(self) -> bool:
-        """Whether the previewed task is a statistical analysis, or collects the initial counts for one."""
+        """Whether the task is a statistical analysis, or the preliminary task that collects histograms for one."""
         return bool(kind_of(planned_kind(self.task)).results)
 
     @property
     def has_rounded_counts(self) -> bool:
-        """Whether the initial counts that would be sent are randomly rounded to multiples of three."""
+        """Whether the column histograms that would be sent have their counts randomly rounded to multiples of three."""
         if self.is_counting:
             return has_rounded_counts(self.task.id)
         return self.task.data is not None and has_rounded_counts(DataSpec.from_text(self.task.data).counted)
@@ -84,7 +84,7 @@ class Preview:
 
     @property
     def who_reads(self) -> tuple[str, ...]:
-        """Sentences about who can read which of this organisation's data."""
+        """Sentences for the preview that say which other parties could read what this organisation would send."""
         return who_reads(self.task, self.organisation, self.known)
 
     def to_html(self) -> str:

@@ -113,7 +113,7 @@ def questions_page(
 
 
 def pending_action(view: View, line: QuestionLine) -> PendingAction | None:
-    """Return what the user must do next for an open question, such as approve it or add a table; None if nothing."""
+    """Return what the user must do next for an open task, such as approve it or add a table; None if nothing."""
     name, me, own, progress = line.name, view.caller.msp_id, view.own, line.progress
     part, approval = f"/tasks/{name}/part", f"/tasks/{name}/approval"
     if name in own.to_approve:
@@ -141,14 +141,15 @@ def _open_question_entry(view: View, question: Question, line: QuestionLine) -> 
 
 
 def _has_valid_result(line: QuestionLine) -> bool:
-    """Return whether a question has ended with a result that was not withdrawn or replaced."""
+    """Return whether a requested task has ended with a result that was not withdrawn or replaced."""
     return line.progress.stage == stages.ANSWERED and line.validity.is_valid
 
 
 def _answered_question_entries(view: View, lines: dict[Question, QuestionLine]) -> tuple[Entry, ...]:
-    """Return the list entries of answered questions, each with the first sentence of its result.
+    """Return the list entries of finished analyses and training tasks, each with a sentence that states its result.
 
-    After one model cannot be fetched, the remaining results are left empty, so that the page does not wait again.
+    The sentence is computed from the task's model, fetched from a blob store. Once one fetch has failed, the remaining
+    entries get no sentence, so that the page does not wait for further timeouts.
     """
     entries, has_failed = [], False
     for question, line in lines.items():

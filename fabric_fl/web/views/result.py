@@ -1,4 +1,4 @@
-"""The result page of a finished analysis: its headline, charts, participant flow, limitations and methods."""
+"""The result page of a finished analysis: its main finding, charts, excluded records, limitations and methods."""
 
 from __future__ import annotations
 

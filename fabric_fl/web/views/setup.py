@@ -121,10 +121,12 @@ def start_routes(service: Service, pages: Pages, rules: AccessRules, workspace: 
 
 
 def _people_from_form(form: Mapping[str, str], *, is_approved: bool) -> list[tuple[str, list[str]]]:
-    """Return the name and the roles of each colleague whom the set-up form invites.
+    """Return the name and the roles of each colleague whom the first-time set-up form invites.
+
+    `is_approved` says whether the organisation will require an approver's consent before it joins a task.
 
     Raises:
-        PeopleError: A name is invalid, or the approver is missing or is not a second person.
+        PeopleError: A name is invalid, a required approver is missing, or the approver is also given another role.
     """
     people: dict[str, tuple[str, list[str]]] = {}
     for name, role in ((form.get(each, "").strip(), role) for each, role in _ROLES.items()):

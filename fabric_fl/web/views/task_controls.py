@@ -50,7 +50,10 @@ class TaskControls:
 
 
 def task_controls(ledger: FLLedger, me: str, question: Question) -> TaskControls:
-    """Return which controls an organisation gets on a question's page: cancel, withdraw, continue, elect validators."""
+    """Return which buttons the organisation `me` gets on a task's page.
+
+    The buttons cancel the task, withdraw it with a reason, continue it as a new task, or vote for other validators.
+    """
     task = question.current
     status, kind, is_ours = ledger.status(task.id), kind_of(task.model.kind), task.sponsor == me
     has_result = question.task is not None and status.head.j > 0 and (status.finished or not kind.results)

@@ -63,14 +63,14 @@ def task_routes(
     workspace: Workspace | None = None,
     jobs: JobStore | None = None,
 ) -> list[Route]:
-    """Return the routes of the lists of questions and of training tasks, and of each entry.
+    """Return the routes that list analyses and training tasks, compare training tasks, and show a single task.
 
     Args:
         service: Shared state, with the copy of the ledger.
         pages: Renders the pages.
-        rules: Access rules, which give the origin for links to share.
-        workspace: The workspace, with the requests for approval.
-        jobs: The organisation's jobs, which show where it has begun to take part.
+        rules: Access rules, which give the server's address for links that users can share.
+        workspace: The organisation's local storage, with the requests for approval.
+        jobs: The organisation's background jobs, which show which tasks it has joined.
     """
 
     def view(snapshot: Snapshot, request: Request) -> View:

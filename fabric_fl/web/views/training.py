@@ -164,7 +164,11 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
 
 
 def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
-    """Return each organisation's contribution score and payment in a task, the highest contribution first."""
+    """Return a task's table of earnings: how much each organisation's updates contributed, and the tokens it was paid.
+
+    The highest contribution comes first. The result also has a chart of the contributions, and any warnings about zero,
+    copied or harmful updates.
+    """
     scored = queries.recent_contributions(snapshot, task.id)
     values = {msp_id: total.contribution for msp_id, total in scored.totals.items()}
     rows = sorted(
@@ -189,21 +193,24 @@ def _metric_plots(snapshot: Snapshot, name: str) -> tuple[Plot, ...]:
 
 @until_next_settlement
 def _contribution_plot(snapshot: Snapshot, name: str) -> Plot | None:
-    """Return a line chart of each organisation's contribution over a task's recent rounds; None with too few."""
+    """Return a line chart of how much each organisation's updates contributed in a task's recent rounds.
+
+    Return None if fewer than two rounds have been scored.
+    """
     return contribution_plot(
         queries.recent_contributions(snapshot, name), require_record(snapshot, Task, name).trainers
     )
 
 
 def rounds_shown(task: Task) -> int:
-    """Return how many rounds of a task one page shows."""
+    """Return how many rounds a task's page lists at once: at least ten, and fewer the more validators the task has."""
     return max(10, min(_ROUNDS, _ATTESTATIONS // len(task.validators)))
 
 
 def checks(task: str, rounds: Sequence[queries.RoundLine]) -> Checks:
-    """Return, for each validator, in which committed rounds its own result agreed with the committed one or differed.
+    """Return, for each validator and committed round, whether the validator computed the same result as was committed.
 
-    The rounds must be given with the newest first.
+    `rounds` must have the newest round first.
     """
     committed = [line for line in reversed(rounds) if line.status == COMMITTED]
     checkers = tuple(

@@ -141,7 +141,7 @@ class Members(Protocol):
         ...
 
     def unanswered(self, motions: Iterable[Motion]) -> Sequence[MembershipProposal]:
-        """Return the requests to join the network that have arrived but are not yet the subject of any of `motions`."""
+        """Return the received requests to join the network for which `motions` contains no motion to vote on yet."""
         ...
 
     def question(self, who: str) -> MembershipProposal:

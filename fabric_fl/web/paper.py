@@ -76,15 +76,17 @@ class Paper:
 
 
 def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedModels]) -> Paper:
-    """Return the manuscript of an analysis. It needs only the committed models, and no patient data.
+    """Return the manuscript of a journal paper on an analysis: its text, tables and figures.
+
+    It is built from the ledger and the committed models, which hold combined sums, so no patient data are needed.
 
     Args:
         ledger: The ledger.
         name: ID of the analysis's task.
-        models: Returns the committed models of a task.
+        models: A function that returns the committed models of a task.
 
     Raises:
-        FabricFLError: There is no such analysis, or its fit has not converged yet.
+        FabricFLError: There is no such analysis, or its model fit has not converged yet.
     """
     task = ledger.task(name)
     report = _latest_report(ledger, task, models)

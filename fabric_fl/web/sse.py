@@ -159,11 +159,11 @@ class CallStream:
 
 
 def _read_call_events(service: Service, task: str | None, after: Position | None) -> tuple[Position, bool, str]:
-    """Read the next batch of contract calls after a ledger position, formatted as server-sent events.
+    """Read the next batch of contract calls after the ledger position `after`, formatted as server-sent events.
 
-    Return the position of the last call, whether more may follow, and the events' text.
-
-    If `after` is None, return the ledger's end as an event ID without data, from which a client can resume.
+    Return the position (block, transaction index) of the last call, whether more calls may follow, and the events'
+    text. If `after` is None, no calls are read: the text has only an event ID for the current end of the ledger, from
+    which the client can resume.
     """
     with service.snapshot() as snapshot:
         if after is None:

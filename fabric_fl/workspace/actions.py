@@ -365,12 +365,12 @@ def declare(
 ) -> ActionResult[Declaration]:
     """Declare on the ledger that a data file may be used for a purpose, in the sense of the GDPR.
 
-    Of the file, only a digest and the number of examples are published.
+    The declaration publishes only the file's digest and its number of examples, and none of its content.
 
     Args:
         connection: The connection of the organisation that owns the data.
         purpose: The purpose, as tasks name it.
-        data: A table, a packed folder, or an .npz file with x and y.
+        data: A table, a folder of examples packed into one file, or an .npz file with the arrays x and y.
         last_round: The highest round number in which any task may use the data; None for no limit.
         reading: The options for parsing the table, such as its sheet.
         private: The organisation's private folder, which holds the secret key with which the digest is computed.

@@ -189,7 +189,7 @@ class Consent:
 
     @property
     def allows(self) -> bool:
-        """Whether the organisation may send data: an approval was given, or none is needed."""
+        """Whether the organisation may join the task and send data: an approver has approved, or none has to."""
         return self.answer in (Answer.YES, Answer.NOT_NEEDED)
 
 
@@ -262,7 +262,7 @@ class Approvals:
         return Consent(Answer.NOT_YET if is_needed else Answer.NOT_NEEDED, next(iter(decisions), None))
 
     def consent_to(self, request: ApprovalRequest) -> Consent:
-        """Return whether an approval request is approved, declined or still open, with the decision behind that."""
+        """Return whether an approval request is approved, declined or undecided, with the decision if any."""
         return self.consent(
             request.task, is_needed=True, is_covered=lambda each: each.covers(request.basis, request.export)
         )
@@ -364,7 +364,10 @@ class Approvals:
         )
 
     def approvers(self, request: ApprovalRequest) -> list[str]:
-        """Return the names of the approvers who have a passkey and did not help to prepare this request."""
+        """Return the names of the approvers who could approve this request with a passkey.
+
+        Approvers who helped to prepare the request are excluded, as are those whose invitation link such a person made.
+        """
         return [each.name for each in self._approvers_with_passkey() if request.involves(each) is None]
 
     def objection(self, request: ApprovalRequest, who: Actor, how: str) -> ApprovalError | None:

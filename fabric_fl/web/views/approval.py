@@ -173,7 +173,7 @@ def render_for_paper(approval_request: ApprovalRequest) -> str:
 
 
 def _login_method(who: Person) -> str:
-    """Return how a user has logged in, with a passkey or a certificate, in the words that a decision records."""
+    """Return how a user has logged in, as the text stored with an approver's decision: by passkey or certificate."""
     return BY_PASSKEY if who.id else BY_CERTIFICATE
 
 

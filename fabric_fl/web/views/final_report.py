@@ -148,7 +148,10 @@ class CommittedTotals:
 
 
 def html_digest(page: str) -> str:
-    """Return the SHA-256 of an HTML fragment's tags and text. `static/recompute.js` computes the same digest."""
+    """Return the SHA-256 of an HTML fragment's opening tags and text, ignoring whitespace.
+
+    The script `static/recompute.js` computes the same digest in the browser, to detect that a report was edited.
+    """
 
     class Reader(HTMLParser):
         def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:

@@ -366,7 +366,7 @@ class _QuestionHandlers:
         return made, verdict
 
     def _as_task_record(self, made: TaskDraft) -> Task:
-        """Return the `Task` record that a task draft would become, with this organisation as its creator."""
+        """Return the ledger record that a drafted task would get if this organisation created it, for a dry run."""
         return Task.from_json({**made.spec, "sponsor": self._service.caller.msp_id})
 
     def _with_defaults(self, draft: Draft, active: list[str]) -> Draft:

@@ -173,9 +173,10 @@ class JobServices:
         return RunInputs(self.settings, file.path, holdout, reading, is_log=brings == LOG)
 
     def begin(self, ledger: FLLedger, task: str, inputs: RunInputs, file: StoredTable | None, by: Actor) -> None:
-        """Have the supervisor start `participant run` for a task, and request an approval first if one is needed.
+        """Start the organisation's background job (`participant run`) for a task, and request an approval if needed.
 
-        The job waits for that approval. A new approval is also requested if an approver has declined before.
+        An approval is requested if the organisation requires one, or if an approver has declined the task before. The
+        job then waits for that approval.
         """
         require_open(ledger, task)
         if self.needs_approval or self.consent(task).answer is Answer.NO:

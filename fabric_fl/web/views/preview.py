@@ -70,7 +70,10 @@ class Preview:
         return self.task.data is not None and has_rounded_counts(DataSpec.from_text(self.task.data).counted)
 
     def counted(self, column: Column) -> list[tuple[str, int]]:
-        """Return the non-zero counts that would be sent for a column, each with the label of its bin or level."""
+        """Return the histogram that would be sent for a column, as (label, count) pairs without the zero counts.
+
+        A label names a numeric bin, a category, or the missing values.
+        """
         missing, *value_counts = self.counts[column.name]
         if isinstance(column, Number):
             names = [_bin_label(column, index) for index in range(CELLS)]
@@ -88,7 +91,7 @@ class Preview:
         return who_reads(self.task, self.organisation, self.known)
 
     def to_html(self) -> str:
-        """Return the disclosure preview as a self-contained, printable HTML page."""
+        """Return the preview of what the organisation would send in a task, as a standalone, printable HTML page."""
         return environment().get_template("preview.html").render(it=replace(self, names=distinct(self.names)))
 
 

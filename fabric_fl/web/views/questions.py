@@ -77,13 +77,13 @@ class QuestionsPage(Page):
 def questions_page(
     view: View, find: str = "", before: int | None = None, *, with_training: bool = True
 ) -> QuestionsPage:
-    """Return the page that lists all open questions that analysts have asked, and up to 25 that have ended.
+    """Return the page that lists all open analyses, and up to 25 that have ended.
 
     Args:
         view: The ledger snapshot and the user for whom the page is built.
-        find: Lists only questions with this text in their wording, their name or the name of their patient population.
-        before: For paging: lists only ended questions numbered below this, where the oldest question is number 1.
-        with_training: Whether training tasks count as questions, as they do in the JSON API.
+        find: Lists only analyses with this text in their research question, their name or their population's name.
+        before: For paging: lists only ended analyses numbered below this, where the oldest is number 1.
+        with_training: Whether to list training tasks too, as the JSON API does.
     """
     questions = [each for each in stages.questions(view.snapshot) if with_training or not stages.is_training(each)]
     still_open: list[Entry] = []

@@ -118,7 +118,7 @@ def answer_page(view: View, question: Question) -> AnswerPage:
 
 
 def invalid_page(view: View, question: Question) -> InvalidPage:
-    """Return the page of an analysis whose result was replaced or withdrawn."""
+    """Return the page of an analysis whose result its creator has withdrawn, or replaced by a corrected analysis."""
     line = view.line(question)
     later = Question(view.ledger, line.validity.replaced_by) if line.validity.replaced_by else None
     correction = None if later is None else view.line(later)

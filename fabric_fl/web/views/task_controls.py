@@ -79,7 +79,7 @@ def task_controls(ledger: FLLedger, me: str, question: Question) -> TaskControls
 
 
 def _can_continue(status: TaskStatus) -> bool:
-    """Return whether a new task can be created that continues training this task's model, or repeats its analysis."""
+    """Return whether a task can be continued as a new task, which trains its model further or repeats its analysis."""
     task, kind = status.task, kind_of(status.task.model.kind)
     return kind.continues or bool(status.head.j and kind.results and task.adds_up and task.crossing is None)
 

@@ -31,19 +31,19 @@ QuestionPage = SentPage | AnswerPage | InvalidPage | TrainingPage | RoundsPage
 
 
 def question_page(view: View, name: str, *, as_it_was: bool = False, with_curves: bool = True) -> QuestionPage:
-    """Return the page for `/tasks/NAME`, chosen by the state of the question or task with that name.
+    """Return the page for `/tasks/NAME`, which depends on the kind and state of the task with that name.
 
-    The page shows a pending question, a training task, a result, or a notice that the result was withdrawn or replaced.
-    For a helper task, such as the one that collects the initial counts, it lists the rounds.
+    The page shows an analysis that has no result yet, a training task, a result, or a notice that the result was
+    withdrawn or replaced. For a helper task, such as the one that collects column histograms, it lists the rounds.
 
     Args:
         view: The ledger snapshot and the user for whom the page is built.
-        name: The question's name, or a task's ID.
+        name: The ID of a main task, which may not be created yet, or of a helper task.
         as_it_was: Whether a withdrawn or replaced result is shown in full, below a warning.
         with_curves: Whether a training task's page also has its metric curves as numbers, for the JSON API.
 
     Raises:
-        LedgerRefused: There is no such question or task.
+        LedgerRefused: There is no such task.
     """
     question = Question.of(view.ledger, name)
     if question.name != name:

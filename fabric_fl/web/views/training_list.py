@@ -78,7 +78,7 @@ def training_list_page(view: View, before: int | None = None, ticked: str = "") 
 
 
 def summary(view: View, name: str) -> TrainingSummary:
-    """Return a training task's entry for lists: its state, progress, main metric and the user's next action.
+    """Return a training task's row for a list: its state, progress, a small metric chart and the user's next action.
 
     Raises:
         LedgerRefused: There is no such task.

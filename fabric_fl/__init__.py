@@ -47,4 +47,5 @@ __getattr__ = loader(
 
 
 def __dir__() -> list[str]:
+    """Return the package's public names for `dir()`, including those that have not been imported yet."""
     return sorted(__all__)

@@ -164,17 +164,20 @@ class Participant:
 
     @property
     def profile(self) -> Path | None:
-        """The organisation's folder, whose approvals its jobs obey; None if `connect` did not make this object."""
+        """The organisation's configuration folder; None unless it was set, or this object was made by `connect`.
+
+        Jobs look there for the decisions of the organisation's staff to approve or decline a task.
+        """
         return self._member.approvals.profile
 
     @profile.setter
     def profile(self, folder: Path | None) -> None:
-        """Set the organisation's folder, whose approvals its jobs obey."""
+        """Set the configuration folder in which jobs look for the staff's decisions to approve or decline a task."""
         self._member.approvals = replace(self._member.approvals, profile=folder)
 
     @property
     def has_left(self) -> bool:
-        """Whether `run` has ended because this organisation left the network, or was dismissed."""
+        """Whether `run` ended because this organisation withdrew from the network or was removed from the channel."""
         return self._member.has_left
 
     @property
@@ -192,19 +195,21 @@ class Participant:
         masked_only: bool = False,
         on_wait: Listener | None = None,
     ) -> Self:
-        """Connect with an organisation's folder, as ``make network-up`` or an operator wrote it.
+        """Connect to the network as an organisation, using its configuration folder, and return the `Participant`.
+
+        The folder is written by ``make network-up`` or by an operator.
 
         Args:
-            organisation: the folder with ``connection.json``, ``msp`` and ``participant.json``.
-            trainer: trains and evaluates on the organisation's data in `run`; the method `train` creates its own
+            organisation: The folder with ``connection.json``, ``msp`` and ``participant.json``.
+            trainer: Trains and evaluates on the organisation's data in `run`; the method `train` creates its own
                 trainer.
-            on_step: called after each durable step as (step, task, round).
-            masked_only: refuse to train where validators would read this organisation's updates; ``participant.json``
+            on_step: Called with (step, task, round) after each completed step of a round, such as `submitted`.
+            masked_only: Refuse to train where validators would read this organisation's updates; ``participant.json``
                 can set this for all tasks.
-            on_wait: called with a sentence that says whom a task waits for.
+            on_wait: Called with a sentence that says which organisations a task waits for.
 
         Raises:
-            FabricFLError: a file is missing or malformed; the message names it.
+            FabricFLError: A file is missing or malformed; the message names it.
         """
         profile = ConnectionProfile.load(organisation)
         masked_only = masked_only or profile.participant.masked_only
@@ -221,12 +226,13 @@ class Participant:
 
     @with_task_fields
     def create_task(self, id: str, model: Any = None, *, accept: Accept = False, **fields: Any) -> Task:  # noqa: A002
-        """Create a task, and lock its reward budget. Repeating the call changes nothing.
+        """Create a task on the ledger, and put the tokens for its rewards in escrow. Repeating it changes nothing.
 
-        The task is masked only if `masking` is given. By default all registered organisations train.
+        Updates are masked (secure aggregation) only if `masking` is given. By default all registered organisations
+        train.
 
         Args:
-            id: The task's name: small letters, digits and hyphens.
+            id: The task's name: lower-case letters, digits and hyphens.
             model: A Keras model, a function that returns one, or a `model_fn` of TensorFlow Federated; a
                 `torch.nn.Module`, with `input`, the shape of one example; `weights_of(model)`, to train any model with
                 your own code; the result of `describe_mlp`; or the `model` field of a task file, such as
@@ -261,16 +267,18 @@ class Participant:
         on_round: OnRound | None = None,
         **options: Any,
     ) -> Result:
-        """Take part in a task until it has ended, with the trainer that its kind of model needs.
+        """Train a task's model on this organisation's data until the task has ended, and return the `Result`.
 
-        `evaluate` and `compare` then use the same data. After any interruption, the same call continues. At the end,
-        it waits up to a minute for the last payments; `on_wait` is called if they are not final then.
+        A `Trainer` that suits the task's kind of model is created automatically. `evaluate` and `compare` then use the
+        same data. After any interruption, repeat the call to continue. At the end, it waits up to a minute for the last
+        payments; the callback `on_wait` is called if they are not final then.
 
         Args:
             task: ID of the task.
             data: A pair (features, labels) of arrays, a `tf.data.Dataset`, TFF's `ClientData`, a PyTorch data set, or
-                for a task with a schema a table. Without data, the trainer that was given to `connect` is used; without
-                either, the organisation only validates. For a task from `weights_of`, whatever your `fit` takes.
+                a table if the task has a schema. Without data, the trainer that was given to `connect` is used; without
+                either, the organisation only validates. If the task's model was created with `weights_of`, to be
+                trained by your own code, pass whatever your `fit` function takes.
             holdout: Data that are never trained on, or a share of `data` such as 0.2. The organisation scores the
                 others' updates on these data, and gives no scores without a holdout.
             stop: See `run`.
@@ -280,9 +288,9 @@ class Participant:
             approval: See `run`.
             on_round: Called once for each committed model, in order, with its `number`, `metrics` and `model`. An
                 exception stops the job. A call that continues a task begins with model 1 again.
-            options: For a task from `weights_of`: `model`, `fit`, `evaluate` and `examples`, or `client`; see
-                `fabric-fl docs own-code`. Otherwise for the trainer, such as `class_weight`, `reading`, or a PyTorch
-                `model`.
+            options: If your own code trains: `model`, `fit`, `evaluate` and `examples`, or `client`; see
+                `fabric-fl docs own-code`. Otherwise options for the trainer, such as `class_weight`, `reading`, or a
+                PyTorch `model`.
 
         Raises:
             FabricFLError: As `run`; or the data do not fit the task.
@@ -328,17 +336,18 @@ class Participant:
         delta: float | None = None,
         reading: ReadingOptions | None = None,
     ) -> Declaration:
-        """Declare this organisation's data for a purpose, and set its privacy budget. Repeating it changes nothing.
+        """Record on the ledger that this organisation's data may be used for a purpose, and set its privacy budget.
 
-        The ledger gets the number of examples and a keyed digest, never the data. Tasks name the `purpose`.
+        Repeating the call changes nothing. The ledger gets the number of examples and an HMAC of the data, never the
+        data. Each task that uses the data names the `purpose`.
 
         Args:
-            purpose: Small letters, digits and hyphens.
+            purpose: The purpose's name, in lower-case letters, digits and hyphens.
             data: A pair (features, labels) of arrays, a DataFrame, or a file.
-            epsilon: The privacy budget of all tasks for this purpose together. An organisation that has a privacy
-                budget joins only training with noise, unless it passes `without_noise`.
-            delta: The budget's delta; 1e-5 for a new budget.
-            reading: How to read a file that is a table.
+            epsilon: The differential privacy budget of all tasks for this purpose together. An organisation that has a
+                privacy budget joins only training with noise, unless it passes `without_noise`.
+            delta: The budget's delta; by default 1e-5 for a new budget.
+            reading: Options for reading a table from a file, such as its sheet.
 
         Raises:
             FabricFLError: The data cannot be read, or the organisation trains without noise in a running task.
@@ -366,28 +375,32 @@ class Participant:
     def order(
         self, provider: str, service: str, quantity: int, *, job: str | None = None, request_id: str | None = None
     ) -> Order:
-        """Order units of a provider's service at its listed price, and lock the tokens; see `fabric-fl docs market`.
+        """Order a service from another organisation at its listed price, and put the tokens to pay for it in escrow.
+
+        See `fabric-fl docs market`.
 
         Args:
             provider: The provider's name or MSP ID.
             service: A name from the provider's price list.
-            quantity: Units of the service.
-            job: What the order is for, in a line; the service by default.
-            request_id: Names the order, so that a repetition orders once.
+            quantity: The number of units of the service.
+            job: One line that says what the order is for; by default the service's name.
+            request_id: An idempotency key: repeating the call with the same key places no second order.
         """
         return self._wallet.order(self._msp_id_of(provider), service, quantity, job or service, request_id)
 
     def offer(
         self, tokens: int, price: int, currency: str = "EUR", *, terms: str = "", request_id: str | None = None
     ) -> Offer:
-        """Offer tokens for money, and lock them; see `fabric-fl docs market`.
+        """Offer some of this organisation's tokens for sale for money, and put them in escrow.
+
+        See `fabric-fl docs market`.
 
         Args:
             tokens: The number of tokens for sale.
             price: The total price, in the currency's smallest unit: 1000 is ten euros.
-            currency: Three letters of ISO 4217.
-            terms: How the money is to be paid, in a line.
-            request_id: Names the offer, so that a repetition offers once.
+            currency: The currency's three-letter ISO 4217 code.
+            terms: One line that says how the money is to be paid.
+            request_id: An idempotency key: repeating the call with the same key makes no second offer.
         """
         return self._wallet.offer(tokens, price, currency, terms, request_id)
 
@@ -401,9 +414,10 @@ class Participant:
         progress: bool | None = None,
         approval: str | None = None,
     ) -> CommittedModel:
-        """Take part until the task has ended and, for a validator, every round is settled.
+        """Train and validate in a task, with the trainer given to `connect`, until it ends; return the newest model.
 
-        If the task needs initial counts, they come first. During an outage of the ledger the job waits.
+        A validator continues until every round's rewards are paid. If the organisations must count their records before
+        the task is created, this call takes part in that first. During an outage of the ledger the job waits.
 
         Args:
             task: ID of the task.
@@ -413,12 +427,13 @@ class Participant:
                 continues a task with noise whose models learn nothing.
             without_noise: train without noise although the organisation has privacy budgets. No budget covers this.
             progress: show a progress bar; by default, only in a notebook.
-            approval: the digest of the approved page, which is recorded on the ledger when the organisation joins.
+            approval: the digest of the task description that this organisation's staff approved in the web interface.
+                It is recorded on the ledger when the organisation joins.
 
         Returns:
             The newest committed model. If the task was cancelled before its first round, this is the initial model. If
-            the organisation has left or was dismissed, it is the newest model that it could read. In both cases,
-            `on_wait` is called.
+            the organisation has withdrawn or was removed from the channel, it is the newest model that it could read.
+            In both cases, the callback `on_wait` is called.
 
         Raises:
             LedgerRefused: the task does not exist, this organisation is not registered, or the contract rejects a call
@@ -487,33 +502,34 @@ class Participant:
         return inference.best_action(model, state)
 
     def module(self, model: CommittedModel) -> Any:
-        """Return a committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`.
+        """Return a committed model as an object of its ML library: a Keras model, `torch.nn.Module` or `SavedModel`.
 
         In a task trained with your own code, the result has the type of the `model` that you passed to `train`. Before
         `train` has been called, it is a dict of arrays by name.
 
         Raises:
-            ModelError: The task's PyTorch module is not known here, and its factory is not allowed.
+            ModelError: Building the PyTorch module needs a function that the task names, and this organisation has not
+                allowed that function to be imported.
         """
         return self._module_builder(model.task)(self._member.with_own_layers(model))
 
     def compare(self, task: str, number: int | None = None) -> Comparison:
-        """Compare a committed model with one that this organisation trains only on its own data.
+        """Compare a committed federated model with a model that this organisation trains only on its own data.
 
-        Both start from the same weights, train for as many rounds, and are tested on the held-out records. If a ridge
-        regression is better than the organisation's own neural network, the regression is compared instead. The result
-        stays in the private folder.
+        Both start from the same weights, train for the same number of rounds, and are tested on the held-out records.
+        If a local ridge regression is better than the local neural network, the regression is compared instead. The
+        result is saved in the organisation's private folder, and is not shared.
 
         Args:
             task: ID of the task.
-            number: number of the committed model; by default, the one that `best` returns.
+            number: Number of the committed model; by default, the one that `best` returns.
 
         Returns:
-            By how much the common model's errors are smaller or larger; `print` shows it as a sentence.
+            By how much the federated model's errors are smaller or larger; `print` shows it as a sentence.
 
         Raises:
-            DataError: the trainer has no holdout, or the task's models learn from all records.
-            LedgerRefused: there is no such task or model.
+            DataError: The trainer has no held-out records, or the task's models learn from all records.
+            LedgerRefused: There is no such task or model.
         """
         chosen = number_to_use(self.ledger, task) if number is None else number
         if not chosen:
@@ -523,26 +539,31 @@ class Participant:
         return compare(self._member, task, chosen)[0]
 
     def comparison(self, task: str) -> Comparison | None:
-        """Return the stored comparison of a task's best model with this organisation's own; None before `compare`."""
+        """Return the saved comparison of a task's best federated model with a model trained only on local data.
+
+        Return None if `compare` has not yet been called for that federated model.
+        """
         from fabric_fl.tabular.benefit.comparison import Comparison
 
         kept = Comparison.kept(self._member.private, task)
         return kept if kept is not None and kept.model == number_to_use(self.ledger, task) else None
 
     def benefit(self, task: str) -> str:
-        """Compute a masked task's benefit: how much better the common model is than the organisations' own models.
+        """Return a sentence on how much better a masked task's federated model is than locally trained models.
 
-        Each organisation adds the masked errors of both models on its held-out records. The call waits for the others
-        for the task's `patience_s`, and continues if you repeat it.
+        Each organisation measures the errors of both models on its held-out records, and a follow-up task adds them up
+        by secure aggregation. The call waits up to the task's `patience_s` seconds for the other organisations. Call it
+        again to continue waiting.
 
         Args:
             task: ID of a task that has ended.
 
         Returns:
-            A sentence; "" if the benefit is not computed, or others are still missing. `on_wait` gets the reason.
+            The sentence; "" if no comparison is made or other organisations are still missing. The callback `on_wait`
+                then receives the reason.
 
         Raises:
-            LedgerRefused: there is no such task, or another task has the ID that the benefit's task needs.
+            LedgerRefused: There is no such task, or an unrelated task has the ID that the follow-up task needs.
         """
         from fabric_fl.tabular.benefit.job import benefit
 
@@ -607,6 +628,7 @@ class Participant:
         self._member.use(trainer)
 
     def _warn_if_task_ended(self, task: str, stop: threading.Event | None) -> None:
+        """Tell the user that this call of `train` will train nothing, if the task has already ended."""
         if self._member.outage.call_with_retry(partial(self.ledger.status, task), stop).finished:
             self._member.notify(
                 f"{task} had already ended, so this call trains nothing: the model and its history come from the data "
@@ -633,7 +655,8 @@ class Participant:
     def _site_for_own_code(self, task: str) -> Site:
         """Return the `Site` object that describes this organisation to training code written by the user.
 
-        It has the organisation's name, a log for local metrics, and the record of which duplicates were held out.
+        It has the organisation's name, a log for local metrics, and the organisation's record of which examples were
+        held out from training.
         """
         from fabric_fl.learning.own_code.local_metrics import LocalMetrics
         from fabric_fl.learning.own_code.site import Site
@@ -687,15 +710,15 @@ class Participant:
         return organisation_id(self.ledger, name)
 
     def await_task(self, task: str, counting: Task, stop: threading.Event | None = None) -> bool:
-        """Wait until a task is created, which happens after the organisations have shared their initial counts.
+        """Wait until a task is created, which happens after a preliminary task has counted the organisations' records.
 
         Args:
-            task: ID of the task.
-            counting: the task of its initial counts.
-            stop: ends the waiting when it is set.
+            task: ID of the task to wait for.
+            counting: The preliminary task that counts the records.
+            stop: An event that ends the wait when it is set.
 
         Returns:
-            Whether the task exists. False if `stop` was set, or this organisation has left.
+            Whether the task exists. False if `stop` was set, or this organisation has left the network.
         """
         return workflow.await_task(self._member, task, counting, stop)
 

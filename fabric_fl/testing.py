@@ -67,7 +67,7 @@ class Network(testing.Network):
         )
 
     def complete_folders(self) -> None:
-        """Write each organisation's participant.json."""
+        """Write each test organisation's participant.json, which names the channel, chaincode and blob stores."""
         for name, msp_id in zip(self.names, self.msp_ids, strict=True):
             others = zip(self.names, self.msp_ids, strict=True)
             stores = {other: f"../{folder}/blobs" for folder, other in others if other != msp_id}

@@ -193,21 +193,25 @@ def update_header(header: UpdateHeader, layout: Layout) -> Header:
 
 
 def with_any_salt(encoded: bytes) -> bytes:
-    """Return an encoded update header with its random salt replaced by `ANY_SALT`, so that headers can be compared.
+    """Return an update file's header with its random salt replaced by the fixed placeholder `ANY_SALT`.
 
-    The header is not parsed, and only a well-formed salt is replaced.
+    A validator can then compare it with the header that it expects, without knowing the salt. The header is not parsed,
+    and only a well-formed salt is replaced.
     """
     return _SALT.sub(f'"salt":"{ANY_SALT}"'.encode(), encoded, count=1)
 
 
 def masked_header(header: UpdateHeader, shift: int, layout: Layout) -> Header:
-    """Return the canonical file header of a `MaskedBlob` with this metadata, shift and layout."""
+    """Return the canonical safetensors header of an int32 update that is masked for secure aggregation.
+
+    `shift` is the number of bits by which its values were scaled down, and `layout` has its tensors' names and shapes.
+    """
     metadata = header.metadata() | {"kind": "masked", "shift": str(shift)}
     return Header("I32", tuple(zip(layout.names, layout.shapes, strict=True)), metadata)
 
 
 def masked_update_header(header: UpdateHeader, layout: Layout) -> Header:
-    """Return the canonical file header of a `MaskedUpdateBlob` with this metadata and layout."""
+    """Return the canonical safetensors header of an update that holds int64 secret shares (a `MaskedUpdateBlob`)."""
     metadata = header.metadata() | {"kind": "masked-update"}
     return Header("I64", tuple(zip(layout.names, layout.shapes, strict=True)), metadata)
 
@@ -357,12 +361,14 @@ def _parse_shares_metadata(header: Header) -> UpdateHeader:
 
 
 def _require_blob_type(blob: Blob, kind: type[_B]) -> _B:
+    """Return a decoded model, update or state if it is an instance of `kind`; raise BlobError otherwise."""
     if not isinstance(blob, kind):
         raise BlobError(f"a {type(blob).__name__}, where a {kind.__name__} is needed", code=HEADER)
     return blob
 
 
 def _require_dtype_and_finite(tensors: Tensors, dtype: type[np.generic]) -> None:
+    """Raise BlobError unless the tensors have this dtype and contain no NaN or infinity."""
     if tensors.dtype != np.dtype(dtype):
         raise BlobError(f"tensors of {tensors.dtype}, where {np.dtype(dtype)} is needed", code="FL-BLOB-DTYPE")
     if np.issubdtype(dtype, np.floating):

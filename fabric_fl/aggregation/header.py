@@ -125,6 +125,7 @@ def decode_header(text: bytes) -> Header:
 
 
 def _parse_header_json(text: bytes) -> dict[str, Any]:
+    """Parse a safetensors header as a JSON object; raise BlobError for duplicate keys, non-integers or invalid JSON."""
     try:
         fields = json.loads(
             text.decode("ascii"),
@@ -141,6 +142,7 @@ def _parse_header_json(text: bytes) -> dict[str, Any]:
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Build a dictionary from a JSON object's (key, value) pairs; raise ValueError if a key appears twice."""
     fields = dict(pairs)
     if len(fields) != len(pairs):
         raise ValueError("a key appears twice")
@@ -148,10 +150,12 @@ def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _reject_non_integer(text: str) -> NoReturn:
+    """Raise ValueError for a float, NaN or infinity in a JSON header, where only integers are allowed."""
     raise ValueError(f"{text[:40]} is not an integer")
 
 
 def _parse_bounded_int(text: str) -> int:
+    """Parse an integer in a JSON header; raise ValueError if it has more than 16 characters."""
     if len(text) > 16:
         raise ValueError("an integer out of range")
     return int(text)

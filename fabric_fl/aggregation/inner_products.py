@@ -38,7 +38,11 @@ class Products:
             self._add_slice(q[:, start : start + SLICE])
 
     def _add_slice(self, q: Int32) -> None:
-        """Accumulate the exact inner products of at most `SLICE` columns, by splitting values into 16-bit halves."""
+        """Add the updates' exact inner products over at most `SLICE` model parameters to the running totals.
+
+        `q` has one row of quantised values per update. Each value is split into 16-bit halves, so that float64 matrix
+        products stay exact.
+        """
         high = (q >> 16).astype(np.float64)
         low = (q & 0xFFFF).astype(np.float64)
         if self._pairs:
@@ -73,4 +77,5 @@ class Products:
 
 
 def _row_dot_products(left: Float64, right: Float64) -> Float64:
+    """Return the dot product of each row of `left` with the same row of `right`."""
     return np.array([np.dot(a, b) for a, b in zip(left, right, strict=True)])

@@ -79,7 +79,7 @@ class RoundInputs:
         return UpdateHeader(self.task, self.round, update.participant, self.base, update.num_examples, self.f, salt)
 
     def pieces_layout(self, participant: str) -> Layout:
-        """Return the names and shapes of the secret shares that a participant sends in a linked analysis."""
+        """Return the names and shapes of the secret shares that a participant sends in vertical federated learning."""
         return layout_of(self.pieces[participant])
 
     def file_header(self, update: UpdateInput, layout: Layout) -> Header | None:
@@ -106,7 +106,7 @@ def summands(
 
 
 def layout_of(pieces: Mapping[str, int]) -> Layout:
-    """Return the layout of an update that holds secret shares with these names and lengths."""
+    """Return the tensor names and shapes of an update file that holds secret shares with these names and lengths."""
     return Layout(numbered(pieces), tuple((size,) for size in pieces.values()))
 
 

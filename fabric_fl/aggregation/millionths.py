@@ -20,17 +20,21 @@ _LONGEST_NAME = 63
 
 
 def millionths(value: float) -> int:
-    """Round to integer millionths, halves to even, within ±CAP. NaN becomes CAP, the worst value."""
+    """Return a metric times a million as an integer, rounded half to even and limited to ±`CAP` (10^12).
+
+    NaN becomes `CAP`, which is the worst possible loss.
+    """
     if math.isnan(value):
         return CAP
     return round(min(max(value * 1e6, -CAP), CAP))
 
 
 def encode_metrics(values: Mapping[str, float]) -> dict[str, int]:
-    """Encode metrics for the ledger as integer millionths, with an extra entry of digits for tiny or huge values.
+    """Encode evaluation metrics as integers for the ledger: each value times a million, rounded and capped.
 
-    Millionths are capped. A large value gets the extra entry once it reaches a tenth of the cap, so that validators
-    with similar values all have that entry when their median is capped.
+    A value that is too small or too large for that format also gets a second entry, which encodes its significant
+    digits and exponent. A large value gets this entry once it reaches a tenth of the cap, so that validators with
+    similar values all have the entry when their median is capped.
     """
     encoded = {name: millionths(value) for name, value in values.items()}
     for name, value in values.items():

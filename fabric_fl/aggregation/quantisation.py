@@ -54,12 +54,15 @@ def quantise(delta: Tensors, f: int, bound: int) -> Tensors:
 
 
 def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, finish: Finish | None = None) -> Tensors:
-    """Clip each value to ±limit and round `value * scale` to an integer, halves to even; see `quantise`.
+    """Quantise an update to int32: clip each value to ±limit, multiply it by `scale`, and round halves to even.
 
-    The caller must ensure that limit * scale fits int32. When a thread finds no more blocks to round, it calls `finish`
-    with the flat array of integers and an iterator, shared between threads, over the offsets of rounded blocks.
-    Alternating between rounding and finishing would be slower, because processors lower their clock rate for a while
-    after the wide vector instructions used for rounding.
+    The caller must ensure that limit * scale fits int32; see `quantise`.
+
+    Threads round the values slice by slice. The optional callback `finish` then processes the integers further, for
+    example by masking them. When a thread finds no more slices to round, it calls `finish` with the flat array of
+    integers and an iterator over the offsets of rounded slices; each offset goes to one thread. Alternating between
+    rounding and `finish` would be slower, because processors lower their clock rate for a while after the wide vector
+    instructions used for rounding.
     """
     q = np.empty(delta.size, np.int32)
     blocks = list(_blocks(delta))

@@ -35,7 +35,7 @@ class Selection(Protocol):
     """A rule that excludes whole updates. Updates are indexed in the order of their participants' ids."""
 
     def products(self, count: int) -> Products:
-        """Return an empty accumulator for the inner products between `count` updates, from which `left_out` decides."""
+        """Return an empty accumulator for the inner products of `count` updates, by which this rule selects them."""
 
     def left_out(self, products: Products, f: int) -> dict[int, str]:
         """Return the rejection code of each update that this rule excludes, by the update's index.
@@ -116,7 +116,10 @@ class Trim:
         return most if self.byzantine is None else min(self.byzantine, most)
 
     def total(self, q: Int32) -> Int64:
-        """Return each column's sum after trimming. `q`, `[updates, elements]`, is sorted in place."""
+        """Return, for each model parameter, the sum of the updates' values without the smallest and the largest ones.
+
+        `q` holds the quantised values, shaped `[updates, elements]`. Its columns are sorted in place.
+        """
         trimmed = self.each_side(len(q))
         _sort_columns(q)
         total: Int64 = np.add.reduce(q[trimmed : len(q) - trimmed], axis=0, dtype=np.int64)

@@ -69,7 +69,10 @@ def aggregate_shares(inputs: RoundInputs, directory: Path) -> AggregationResult:
 
 
 def _read_shares(inputs: RoundInputs, update: UpdateInput, refused: dict[str, str]) -> Mapping[str, UInt64] | None:
-    """Return an update's shares by name. If the update is invalid, add its code to `refused` and return None."""
+    """Read the secret shares in one party's update file for vertical federated learning, and return them by name.
+
+    If the file has the wrong size or header, add the party and a rejection code to `refused`, and return None.
+    """
     if update.path is None:
         refused[update.participant] = SIZE
         return None
@@ -96,9 +99,10 @@ def _read_shares(inputs: RoundInputs, update: UpdateInput, refused: dict[str, st
 
 
 def _sum_shares(pieces: Mapping[str, UInt64]) -> UInt64:
-    """Add up the secret shares of each total modulo 2^64, and return all totals as one array, in name order.
+    """Reconstruct secret-shared totals by adding their additive shares modulo 2^64; return one array, in name order.
 
-    A share is named `total.authors`. Arrays whose names have no such suffix are not shares, and are appended unchanged.
+    A share's name is the total's name, a dot, and the parties that made the share. Arrays with no dot in their name are
+    not shares, and are appended unchanged.
     """
     sums: dict[str, UInt64] = {}
     unshared = []

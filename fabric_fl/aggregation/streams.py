@@ -211,7 +211,10 @@ class StartStream:
         return slots if self.slots else step.init(slots["w"])
 
     def _read_block(self, start: int, count: int) -> dict[str, Float64]:
-        """Read `count` elements from offset `start` of each optimiser slot, such as the weights, as float64."""
+        """Read `count` values from position `start` of each array in the server optimiser's state, as float64.
+
+        The result is keyed by the arrays' names, such as `w` for the weights. A model file has only the weights.
+        """
         blocks = {}
         for index, slot in enumerate(self.slots or ("w",)):
             block = np.empty(count, self._dtype)
@@ -228,6 +231,7 @@ class StartStream:
 
 @lru_cache(maxsize=4)  # a task's models, and its states, all begin with the same bytes
 def _parse_header_and_layout(text: bytes) -> tuple[Header, Layout, tuple[str, ...]]:
+    """Parse a safetensors header; return it, its tensors' names and shapes, and the names of any optimiser arrays."""
     header = decode_header(text)
     return header, *read_layout(header)
 
@@ -243,5 +247,6 @@ def _open_or_raise_unavailable(blob: BlobFile) -> FileIO:
 
 
 def _blob_unavailable_error(blob: BlobFile, why: str) -> AggregationError:
+    """Return the `AggregationError` that says why a file is not the model, state or update that was expected."""
     message = f"{blob.path} is not the blob {blob.digest[:16]}…: {why}"
     return AggregationError(message, code="FL-AGGREGATE-UNAVAILABLE", remedy="Fetch the blob again.")

@@ -127,10 +127,12 @@ class Tensors(Mapping[str, Array]):
 
     @property
     def names(self) -> tuple[str, ...]:
+        """The tensors' names, in model order."""
         return self.layout.names
 
     @property
     def shapes(self) -> tuple[tuple[int, ...], ...]:
+        """The tensors' shapes, in model order."""
         return self.layout.shapes
 
     @property

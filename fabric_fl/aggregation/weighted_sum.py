@@ -44,7 +44,11 @@ class Adder:
         self._sum = np.empty(self._length, np.float64)
 
     def add(self, q: Int32, weights: Sequence[int], total: Int64, largest: int) -> None:
-        """Write the sum over i of `weights[i] * q[i]` into `total`; no magnitude in `q` is above `largest`."""
+        """Write the exact weighted sum of quantised updates, the sum over i of `weights[i] * q[i]`, into `total`.
+
+        `q` has one row per update. `largest` is an upper bound on its absolute values, which is used to choose the
+        fastest number type that stays exact.
+        """
         max_sum = sum(weights) * max(1, largest)
         if max_sum < INT32_LIMIT:
             np.copyto(total, np.einsum("i,ij->j", np.array(weights, np.int32), q))  # multiplies and adds in one pass

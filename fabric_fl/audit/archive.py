@@ -221,12 +221,14 @@ def _read_header_size(file: BinaryIO, name: str) -> int | None:
 
 
 def _canonical_tar_header(name: str, size: int) -> bytes:
+    """Return the ustar header of a file in an audit export, which depends only on the file's name and size."""
     member = tarfile.TarInfo(name)
     member.size = size
     return member.tobuf(tarfile.USTAR_FORMAT, "ascii", "strict")
 
 
 def _write_tar_member(target: BinaryIO, name: str, content: bytes | Path) -> None:
+    """Append one file to a tar archive: its header, its content and the padding."""
     size = len(content) if isinstance(content, bytes) else content.stat().st_size
     target.write(_canonical_tar_header(name, size))
     with _open_content(content) as source:
@@ -243,6 +245,7 @@ def _open_content(content: bytes | Path) -> BinaryIO:
 
 
 def _read_in_chunks(source: BinaryIO, size: int) -> Iterator[bytes]:
+    """Yield a stream's next `size` bytes in chunks, stopping early if the stream ends."""
     while size > 0:
         chunk = source.read(min(size, _CHUNK))
         if not chunk:

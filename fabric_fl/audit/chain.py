@@ -241,6 +241,7 @@ class Chain:
 
 
 def _parse_block(data: bytes) -> common_pb2.Block:
+    """Parse a Fabric block; raise MalformedMessage if the bytes are not its exact encoding, or it lacks metadata."""
     block = unmarshal(common_pb2.Block, data)
     if block.SerializeToString() != data or len(block.metadata.metadata) <= COMMIT_HASH:
         raise MalformedMessage("it is not exactly one block")
@@ -258,6 +259,7 @@ def _check_certificate_period(
 
 
 def _envelope_timestamp(envelope: bytes) -> datetime.datetime | None:
+    """Return the timestamp in a transaction envelope's channel header, in UTC; None if it is malformed."""
     try:
         timestamp = unpack_envelope(envelope).channel_header.timestamp
         return datetime.datetime.fromtimestamp(timestamp.seconds, datetime.UTC)

@@ -91,6 +91,7 @@ def check_cumulative_scores(held: Iterable[Standing | Merit], computed: Cumulati
 
 
 def _format_cumulative_scores(record: Standing | Merit | None) -> str:
+    """Format an organisation's scores accumulated over a task's rounds for an audit finding; "none" if it has none."""
     if isinstance(record, Merit):
         return f"helped {astuple(record.helped)}, new {astuple(record.new)}"
     return f"{record.credit}, {record.mean}, {record.doubt}" if record else "none"
@@ -160,17 +161,17 @@ def check_selection(
 
 
 def _check_turns(held: Mapping[str, int], computed: Mapping[str, int]) -> Iterator[Finding]:
-    """Yield a finding for each trainer whose recorded number of earlier selections is wrong."""
+    """Yield a finding for each trainer for which the ledger miscounts the earlier rounds in which it was selected."""
     for participant, was, expected in _differing_entries(held, computed):
         yield Finding("selection", participant, f"was selected {expected or 0} times before, and not {was or 0}")
 
 
 def _moved_to_end(before: Round | None, refused: Mapping[str, str]) -> tuple[str, ...]:
-    """Return, in order, the trainers that a round's selection considers last because they failed earlier.
+    """Return, in order, the trainers that get the lowest priority in a round's selection because they failed earlier.
 
-    After a committed round `before`, these are the trainers whose updates were rejected through their own fault,
-    according to the codes in `refused`. After an aborted round, they are those that it had already put last, followed
-    by those whose updates were missing in it or rejected through their own fault.
+    If the previous round, `before`, was committed, these are the trainers whose updates it rejected through their own
+    fault, according to the codes in `refused`. If it was aborted, they are the trainers that already had the lowest
+    priority, followed by those whose updates were missing or were rejected through their own fault.
     """
     if before is None:
         return ()
@@ -320,11 +321,13 @@ def check_missed(
 ) -> Iterator[Finding]:
     """Yield a finding for each trainer whose update an aborted round wrongly lists as missing, arrived or rejected.
 
+    Trainers that are listed as missing or rejected can get a lower priority in the next round's selection.
+
     Args:
-        round_: An aborted round. A committed round does not demote trainers for missing updates.
+        round_: An aborted round. A committed round does not penalise trainers for missing updates.
         updates: The round's updates.
-        attested: The round's attestations.
-        context: Source of the votes to abort.
+        attested: The results that validators signed for the round.
+        context: Source of the validators' votes to abort the round.
         ends: Whether the task ended with this round. If the task's end caused the abort, no trainer is blamed.
     """
     expected = _missed_trainers(round_, updates, attested)
@@ -347,7 +350,12 @@ def check_missed(
 def _missed_trainers(
     round_: Round, updates: Sequence[SubmittedUpdate], attested: Sequence[Attested]
 ) -> tuple[str, ...]:
-    """Return the participants whose update did not arrive, by the contract's rule for aborted rounds."""
+    """Recompute which selected trainers the contract must list as having missed an aborted round.
+
+    If the round was aborted while it still accepted updates, these are the trainers that submitted none. Otherwise they
+    are those whose update was not revealed, not included or, if a quorum attested the round, not fetched by a quorum of
+    validators.
+    """
     if round_.set is None:
         submitted = {update.participant for update, _ in updates}
         return tuple(participant for participant in round_.selected if participant not in submitted)

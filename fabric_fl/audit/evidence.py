@@ -63,7 +63,7 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
 
 
 def _validations(read: Query, task: str) -> Any:
-    """Return the signed validations of the task's models, or an empty list if the contract predates validations."""
+    """Return organisations' ledger records of how well a task's models did on their data; [] for an old contract."""
     try:
         return read("validations:List", task)
     except EvaluateError as error:
@@ -133,6 +133,7 @@ def _rounds(read: Query, task: str) -> list[Any]:
 
 
 def _query_chaincode_definition(network: Network, chaincode: str) -> dict[str, Any]:
+    """Return the chaincode definition's version and sequence number, and which organisations approved it."""
     arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=chaincode).SerializeToString()
     answer = network.contract("_lifecycle").evaluate_locally("QueryChaincodeDefinition", arguments)
     definition = lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer)

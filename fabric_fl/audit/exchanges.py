@@ -21,9 +21,11 @@ from fl_chaincode.records import Round, Task
 def check_exchanges(
     ledger: FLLedger, task: Task, round_: Round, updates: Iterable[SubmittedUpdate], task_inputs: TaskInputs
 ) -> Iterator[Finding]:
-    """Yield a finding for each party whose posted digests disagree with another party's or with its own update.
+    """Audit the message digests that the parties of a vertical federated learning round recorded on the ledger.
 
-    Disagreements between parties are of the kind `exchange`. The round stopped there, so nothing wrong was committed.
+    Yield a finding of the kind `exchange` for each party whose digest of a message differs from another party's, or is
+    missing. The round stopped there, so nothing wrong was committed. Yield a finding of the kind `piece` for each
+    secret share in a party's update that does not match the digest which that party recorded.
     """
     if task.crossing is None:
         return

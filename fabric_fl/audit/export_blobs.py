@@ -42,9 +42,11 @@ def validated_rounds(rounds: Iterable[Round], organisation: str | None) -> set[i
 
 
 def collect(ledger: FLLedger, reader: BlobReader, task: Task, organisation: str | None = None) -> Blobs:
-    """Fetch the blobs that an audit export of a task needs: its initial model and the updates of its rounds.
+    """Fetch the files that an audit export of a task needs: its initial model and the updates of its committed rounds.
 
-    If a round's updates are missing or withheld, its committed model is fetched, because the next round starts from it.
+    If `organisation` is given, only the updates of the rounds that it validated are fetched. For a round whose updates
+    are omitted or unavailable, the committed model and optimiser state are fetched, so that an auditor can still
+    recompute the next round.
     """
     models = CommittedModels(ledger, reader, task, patience=0)
     collected = _BlobCollector(reader, models)

@@ -99,7 +99,11 @@ def rebuild_without(
 
 
 def _require_trainers(task: Task, left_out: set[str]) -> None:
-    """Reject leaving out an organisation that is not a trainer, or leaving out only part of a masking group."""
+    """Raise an error unless a task's model can be rebuilt without the updates of the organisations in `left_out`.
+
+    Each of them must be a trainer of the task. With secure aggregation, they must make up whole masking groups, because
+    one member's update cannot be separated from its group's sum.
+    """
     for organisation in sorted(left_out):
         if organisation not in task.trainers:
             does = (

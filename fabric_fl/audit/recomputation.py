@@ -86,7 +86,7 @@ class Recomputation:
 
     @property
     def revealed(self) -> tuple[str, ...]:
-        """The participants that revealed an update in this round, sorted."""
+        """The sorted MSP IDs of the trainers that published the digest of their update for this round on the ledger."""
         return tuple(sorted(update.participant for update, reveal in self._updates if reveal is not None))
 
     def of(self, participants: Iterable[str]) -> AggregationResult | Finding:
@@ -224,7 +224,11 @@ class RoundStart:
         return cls(record.digest, _committed_files(task_inputs, record))
 
     def of(self, base: str) -> Files | Finding:
-        """Return the model and state files for a round's base digest, or a finding if they are not available."""
+        """Return the model and optimiser state files from which the audit recomputes a round, or a `Finding`.
+
+        `base` is the digest of the model from which the ledger says that the round started. The finding reports that
+        this is not the previous round's model, or that the files are unavailable or invalid.
+        """
         if self.recomputed is not None and base == self.recomputed[0].digest:
             # the ledger can name a right model and a wrong state
             lying = base == self.digest and not isinstance(self.committed, Finding)

@@ -161,6 +161,7 @@ class Replay:
         yield from check_budgets(self._ledger, self._task)
 
     def _read_round_records(self, round_: Round, before: Round | None, refused: Mapping[str, str]) -> RoundRecords:
+        """Collect the ledger records for auditing a committed round: its model, updates, attestations and scores."""
         return RoundRecords(
             task=self._task,
             round=round_,

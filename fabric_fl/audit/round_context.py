@@ -47,7 +47,10 @@ class RoundContext:
         self._present: frozenset[str] | None = None
 
     def eligible(self, trainer: str, number: int) -> bool | None:
-        """Return whether a trainer was eligible for a round, or None if the records do not show it."""
+        """Return whether a trainer could be selected for round `number`, or None if the ledger does not show it.
+
+        The trainer must have joined the task if that is required, have permitted the use of its data, and be active.
+        """
         joined, declared = self._joined(trainer), self.declared(trainer, number)
         if False in (joined, declared):
             return False
@@ -69,7 +72,11 @@ class RoundContext:
         return None if trainer in self._present else False
 
     def declared(self, trainer: str, number: int) -> bool | None:
-        """Return whether a trainer's data declaration for the task's purpose covered a round, or None if unknown."""
+        """Return whether a trainer had permitted the use of its data for the task's purpose in round `number`.
+
+        The permission is a `Declaration` on the ledger, which can expire or be revoked. Return None if the records do
+        not show whether it was valid at that time, and True if the task names no purpose.
+        """
         if self._task.purpose is None:
             return True
         if trainer not in self._declared:
@@ -86,9 +93,9 @@ class RoundContext:
         return True if all(reaching) and not revoked else None
 
     def could_settle_early(self, round_: Round) -> bool:
-        """Return whether a round's rewards could be paid before all its validators had revealed their scores.
+        """Return whether a round's rewards could be paid before all its validators had published their scores.
 
-        That is allowed if a quorum of the validators voted to settle the round, or if the task was cancelled.
+        That is allowed if a quorum of the validators voted to pay without waiting, or if the task was cancelled.
         """
         voters = {vote.organisation for vote in self._votes(round_, SETTLE)}
         if len(voters & {*round_.validators}) >= round_.q:
@@ -114,7 +121,7 @@ class RoundContext:
         )
 
     def _votes(self, round_: Round, kind: str) -> Iterator[Vote]:
-        """Return the votes of one kind, such as abort or settle, that were cast in a round's last attempt."""
+        """Return the validators' votes of one kind, such as to abort or to pay rewards, in a round's last attempt."""
         of: dict[str, str | int] = {
             "task": round_.task,
             "round": round_.number,

@@ -93,7 +93,7 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
 
 
 def _has_valid_lists(about: Mapping[str, Any]) -> bool:
-    """Return whether the manifest's `withheld` holds only integers, and its `missing` only strings."""
+    """Return whether an audit export's manifest lists omitted rounds as integers, and missing digests as strings."""
     numbers, digests = about.get("withheld", ()), about["missing"]
     return all(type(number) is int for number in numbers) and all(isinstance(digest, str) for digest in digests)
 

@@ -1,6 +1,6 @@
-"""Check whether an organisation's approvers allow a job to run, loading the approval code only if it is needed.
+"""Check whether the people who approve tasks for an organisation allow it to take part in a given task.
 
-The core packages reach approvals only through this module.
+The core packages reach approvals only through this module, which loads the approval code only if it is needed.
 """
 
 from __future__ import annotations
@@ -41,21 +41,26 @@ class ApprovalPolicy:
     is_required: bool = False
 
     def require_no_refusal(self, question: str) -> None:
-        """Stop a job whose question an approver has declined, or whose approval was withdrawn.
+        """Raise an error if one of the organisation's staff has declined a task or withdrawn their approval of it.
+
+        Args:
+            question: ID of the main task. The decision also covers its helper tasks.
 
         Raises:
-            ApprovalMissing: An approver has refused. The message names the approver and the reason.
+            ApprovalMissing: An approver has declined. The message names the approver and the reason.
         """
         if self.profile is not None and (self.profile / APPROVALS_FOLDER / question).exists():
             _import_approval_function("require_no_refusal")(self.profile, question)
 
     def digest_for(self, task: Task, table: Any, given: str | None, notify: Callable[[str], None]) -> str | None:
-        """Return the digest of the approval with which a trainer joins a task; None without one.
+        """Return the digest that identifies the staff's approval for this organisation to join a task, or None.
+
+        If the organisation does not require approvals, this is simply `given`.
 
         Args:
             task: The task that the organisation is about to join.
-            table: The trainer's `OwnTable`; None if the trainer's data are not a table.
-            given: The digest that the caller has passed.
+            table: The organisation's local table (`OwnTable`); None if its training data are not a table.
+            given: The digest of an approval that the user passed to the job, if any.
             notify: Receives the warning if the job takes part without an approval.
 
         Raises:

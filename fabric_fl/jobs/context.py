@@ -114,7 +114,11 @@ class OrganisationContext:
         return abilities(self.trainer).table
 
     def use(self, trainer: Trainer) -> None:
-        """Use this trainer from now on, and give it the organisation's held-out records, private folder and rules."""
+        """Make `trainer` the object that trains and evaluates models for this organisation from now on.
+
+        If the trainer supports it, it is told which records were held out before, where to keep its private files, and
+        which rules the organisation has set for the use of its table.
+        """
         self.trainer = trainer
         if not isinstance(trainer, NoData):
             self.holdouts.begin()
@@ -126,12 +130,15 @@ class OrganisationContext:
             self.table.belongs_to(self.private, self.rules)
 
     def trainer_in(self, task: Task) -> Trainer:
-        """Return the organisation's trainer, wrapped in an adapter if the task's kind of model needs one."""
+        """Return the `Trainer` object with which this organisation trains in a task.
+
+        It is the organisation's current trainer, wrapped in an adapter if the task's kind of model needs one.
+        """
         require_kind(task.model.kind, task.model.architecture)
         return trainer_in(task.model.kind, self.trainer, self.private)
 
     def job(self, task: str, options: RunOptions | None = None) -> JobContext:
-        """Return the context of this organisation's job in a task."""
+        """Return a new `JobContext`, which holds the state that this organisation needs to take part in one task."""
         return JobContext(self, self.ledger.task(task), options or RunOptions())
 
     def model(self, task: str, number: int | None = None) -> CommittedModel:
@@ -203,7 +210,7 @@ class JobContext:
 
     @property
     def private(self) -> Path:
-        """The path of the organisation's private folder."""
+        """The local folder for files that the organisation does not share, such as keys and unpublished updates."""
         return self.organisation.private
 
     @property
@@ -218,7 +225,7 @@ class JobContext:
 
     @property
     def spending(self) -> Spending | None:
-        """The organisation's privacy budgets; None if this task spends none of them."""
+        """The object that tracks this organisation's spent privacy budgets; None if this task spends none of them."""
         spends = self.task.privacy is not None and self.msp_id in self.task.trainers
         return self.organisation.spending if spends else None
 
@@ -231,7 +238,10 @@ class JobContext:
         self.organisation.notify(sentence)
 
     def done(self, step: str, round_number: int) -> None:
-        """Log a completed step of a round and call `on_step`; then raise if an approver has declined the task."""
+        """Log that the job has completed a step of a round, and pass the step to the user's `on_step` callback.
+
+        Then raise ApprovalMissing if a person who approves tasks for this organisation has meanwhile declined the task.
+        """
         logger.info("%s: %s round %d: %s", self.msp_id, self.task.id, round_number, step)
         self.organisation.on_step(step, self.task.id, round_number)
         self.organisation.approvals.require_no_refusal(name_of(self.task))

@@ -53,10 +53,11 @@ class Wakeups:
             self._counts.clear()
 
     def predicted_status(self, last: TaskStatus, organisation: str) -> TaskStatus | None:
-        """Return the task's new status if events show that all trainers have submitted, and otherwise None.
+        """Return the task's status as chaincode events imply it, if they show that all trainers have submitted updates.
 
-        Each trainer submits once, so the submissions are complete when there are as many as selected trainers. If a
-        lost stream has dropped events, the count is too low and the caller reads the ledger.
+        This saves a ledger query. Otherwise return None, and the caller reads the ledger. Each trainer submits once, so
+        it is enough to count the events. If a broken connection has dropped some, the count is too low and the result
+        is None.
         """
         round_ = last.round
         with self._happened:
@@ -71,16 +72,16 @@ class Wakeups:
         return last.with_all_submitted(organisation)
 
     def wait(self, seconds: float, awaited: Mapping[str, int], defer_s: float = 0.0) -> None:
-        """Block until events show enough calls of one of the task's contract functions, or until the timeout.
+        """Sleep until chaincode events show enough new transactions for this task, or until the timeout.
 
-        The wait ends when a function has been called as often as `awaited` says. One call is enough for a function that
-        `awaited` does not list.
+        The wait ends as soon as one contract function has been called as often as `awaited` says. One call is enough
+        for a function that `awaited` does not list.
 
         Args:
             seconds: The timeout.
             awaited: The number of calls to wait for, by contract function.
-            defer_s: Further seconds to wait for another organisation's reaction, such as its commit, if only awaited
-                functions were called.
+            defer_s: If only the functions in `awaited` were called, wait up to this many seconds more for a call of
+                another function, such as another validator's commit.
         """
 
         def enough() -> bool:

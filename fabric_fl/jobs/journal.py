@@ -162,6 +162,7 @@ class Journal:
         return path
 
     def _round_folder_path(self, round_number: int) -> Path:
+        """Return the path of the journal's folder for one round, without creating the folder."""
         return self._folder / f"{round_number:08d}"
 
     def computed(self, rounds: Iterable[int]) -> list[int]:

@@ -28,9 +28,10 @@ class NotNamedError(FabricFLError):
 def require_ready(context: JobContext) -> None:
     """Check before a job starts that the organisation can and may take part in the task; raise an error if not.
 
-    The checks cover the organisation's role, its privacy budgets and, for a trainer with a table, the analysis plan,
-    the initial counts and the table's fit to the task. If the ledger shows less privacy budget spent than the local
-    record does, the ledger is corrected.
+    The organisation must be a trainer or validator, and its privacy budgets must allow the task. For a trainer in a
+    task on tables, the task must also follow its analysis plan and agree with the record counts collected before it,
+    and the trainer's table must fit its schema. If the ledger shows less privacy budget spent than the local record
+    does, the ledger is corrected.
     """
     member, task = context.organisation, context.task
     waived(context.options.accept)  # A misspelt name must not show only in round 3.

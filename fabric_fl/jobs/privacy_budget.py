@@ -163,7 +163,7 @@ class Spending:
         self._notify = notify
 
     def unknown(self) -> tuple[Budget, ...]:
-        """Return the privacy budgets whose spending only the ledger records, because the local file is missing."""
+        """Return the privacy budgets whose spent amount cannot be checked, because its local record is missing."""
         if self._file is None or self._file.path.exists():
             return ()
         budgets = self._ledger.budgets(self._msp_id)
@@ -171,9 +171,10 @@ class Spending:
         return tuple(budget for budget in budgets if budget.purpose in lost or any(budget.spent))
 
     def restore_ledger(self) -> None:
-        """Raise the ledger's spent privacy budgets to the locally recorded amounts, if it shows less.
+        """Correct the ledger if it shows less privacy budget spent than this organisation's local file does.
 
-        That happens after the ledger was restored from a backup. Call this before spending more.
+        That happens after the ledger was restored from a backup. The local file is then brought up to date with the
+        ledger. Call this before spending more.
 
         Raises:
             SpentError: The local file is lost, and the user has not yet stated what was spent.
@@ -196,7 +197,10 @@ class Spending:
             self._file.keep({budget.purpose: budget.spent for budget in self._ledger.budgets(self._msp_id)})
 
     def set_stated_epsilon(self, budget: Budget, epsilon: float) -> Budget:
-        """Raise a budget's spent amount to the epsilon that the user states, if that is higher. Return the budget."""
+        """Record that at least `epsilon` of a privacy budget is spent, on the ledger and locally; return the budget.
+
+        The user states this amount, for example after the local record was lost. A higher amount on the ledger is kept.
+        """
         stated = spent_at(budget, epsilon)
         if stated != budget.spent:
             budget = self._ledger.recall_spent(budget.purpose, stated)
@@ -230,6 +234,7 @@ class Spending:
 
 
 def _elementwise_max(known: Spent | None, new: Spent) -> Spent:
+    """Return the larger of two spent privacy budgets at each Rényi order; `new` if `known` is None."""
     return new if known is None else tuple(map(max, known, new))
 
 
@@ -241,7 +246,7 @@ def _parse_spent_file(record: Any) -> dict[str, Spent]:
 
 
 def _parse_divergences(spent: Sequence[int]) -> Spent:
-    """Return a spent privacy budget as a tuple, checking that it has a non-negative integer for each Rényi order."""
+    """Validate a spent privacy budget, one non-negative integer Rényi divergence per order; return it as a tuple."""
     if len(spent) != len(privacy_accountant.ORDERS) or not all(type(part) is int and part >= 0 for part in spent):
         raise ValueError("it holds other numbers")
     return tuple(spent)

@@ -78,15 +78,17 @@ class Retention:
         self._warned = -math.inf
 
     def act(self, status: TaskStatus, *, waits: bool = True, completely: bool = False) -> None:
-        """Delete the files of rounds that are older than the task's horizon, the number of recent models to keep.
+        """Free disk space by deleting the updates and models of old rounds from this organisation's blob store.
 
-        A deletion that the store rejects is logged once a day. It is retried at the next call, as is a deletion that
-        could not reach the store.
+        The rounds of the task's newest `horizon_rounds` models are kept. Deletion waits until a batch of older rounds
+        has accumulated. A deletion that the store rejects is logged once a day. It is retried at the next call, as is a
+        deletion that could not reach the store.
 
         Args:
             status: The task's current status.
-            waits: Whether the job is idle. A busy job lets twice as many rounds accumulate first.
-            completely: Whether to delete the whole backlog now, instead of a limited number of rounds.
+            waits: Whether the job is waiting for other organisations, and so has time to delete. If not, deletion is
+                put off until two batches have accumulated.
+            completely: Whether to delete all rounds that are due now, instead of at most `_MAX_ROUNDS_PER_STEP`.
         """
         self._cache_update_digests(status)
         moment = (status.head.j, len(status.head.unsettled))
@@ -142,7 +144,11 @@ class Retention:
         return self._expired
 
     def _delete_next_rounds(self, status: TaskStatus, expired: ExpiredRounds) -> bool:
-        """Delete the files of the next rounds that are older than the retention horizon; return whether more remain."""
+        """Delete the stored updates and models of the oldest rounds not yet cleaned up; return whether more are due.
+
+        One call handles at most `_MAX_ROUNDS_PER_STEP` rounds, and records its progress in `expired`. The rounds of the
+        task's newest `horizon_rounds` models are kept.
+        """
         context, newest = self._context, status.head.j
         needed = self._needed_digests(status)
         for number in sorted(set(map(int, expired.unsettled)) - set(status.head.unsettled)):
@@ -185,9 +191,10 @@ class Retention:
                 yield from () if entry is None else (entry.digest,)
 
     def _belongs_to_task(self, reveal: Reveal | Revealed) -> bool:
-        """Return whether an update's blob is stored here and may be deleted as one of this task's.
+        """Return whether an update's file is in this organisation's blob store and may be deleted by this task.
 
-        An update that was not included in a model can name any digest, even that of another task's blob.
+        The file's header must name this task, or be malformed. The check is needed because a trainer can put any digest
+        on the ledger, even that of another task's file.
         """
         path = self._context.reader.held(reveal.digest, reveal.size)
         if path is None:
@@ -200,10 +207,11 @@ class Retention:
         return header.metadata.get("task") == self._context.task.id
 
     def _track_best(self, number: int, expired: ExpiredRounds) -> None:
-        """Record round `number`'s model in `expired` as the best one if its loss is the lowest so far.
+        """Mark round `number`'s model as the best, which is never deleted, if its loss is the lowest so far.
 
-        The best model is exempt from deletion. The loss is read from the round's `Settlement`, the ledger record of its
-        payments and metrics. In any case, the round is removed from `expired.unsettled`.
+        The mark is stored in `expired`, the record of clean-up progress. The loss is read from the round's
+        `Settlement`, the ledger record of its payments and metrics. In any case, the round is removed from
+        `expired.unsettled`, the old rounds whose loss has not been looked at yet.
         """
         digest = expired.unsettled.pop(str(number))
         try:
@@ -217,7 +225,10 @@ class Retention:
             expired.best, expired.loss = digest, loss * 1e6
 
     def _delete_unneeded_blobs(self, needed: frozenset[str], expired: ExpiredRounds) -> None:
-        """Delete the expired blobs that are no longer needed."""
+        """Delete the old rounds' files that `expired.left` lists from the blob store, except those that must be kept.
+
+        Kept are the digests in `needed`, the best model, and models whose loss is not known yet.
+        """
         for digest in tuple(expired.left):
             if digest not in (expired.best, *expired.unsettled.values()) and digest not in needed:
                 self._context.store.delete(digest)

@@ -120,7 +120,10 @@ class Job:
         )
 
     def _act(self, status: TaskStatus) -> tuple[bool, bool]:
-        """Let each role do what is due. Return whether any did something, and whether nothing is left to do."""
+        """Take the organisation's next steps as trainer, validator and payer of rewards, and delete old rounds' files.
+
+        Return whether any step was taken, and whether the task has finished with no payment left for this job to make.
+        """
         validator = self._validator
         self._context.models.cache_record(status.model)
         self._trainer.unseal(status)  # First, because all validators wait for the file.
@@ -132,6 +135,7 @@ class Job:
         return has_acted, has_ended
 
     def _call_status_callback(self, status: TaskStatus | None) -> None:
+        """Pass the task's status to the caller's `on_status` callback, if there is one and the job was not stopped."""
         if status is not None and self._options.on_status is not None and not self._options.is_stopped:
             self._options.on_status(status)
 

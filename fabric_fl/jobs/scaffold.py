@@ -84,13 +84,15 @@ class Scaffold:
         return Tensors(dict(zip(model.tensors.names, self._started.correction, strict=True)))
 
     def remember(self, j: int, result: TrainResult, sent: Tensors, unit: float) -> None:
-        """Store the update sent for model `j` and the correction used, from which the next correction is computed.
+        """Save this organisation's update and the SCAFFOLD gradient correction that it trained with.
+
+        The next round's correction is computed from both.
 
         Args:
-            j: The number of the model.
-            result: The result of training.
-            sent: The quantised update as it enters the sum.
-            unit: The change of a model weight that a 1 in `sent` represents.
+            j: The number of the global model that the update is for.
+            result: The result of local training.
+            sent: The quantised update, as validators add it to the round's sum.
+            unit: The factor that converts the integers in `sent` back to changes of model weights.
         """
         assert self._started is not None
         update = result.delta.arrays() if self._is_first_rule else [np.multiply(q, unit) for q in sent.arrays()]
@@ -98,10 +100,10 @@ class Scaffold:
         self._save(_State(j, self._started.correction, update, length, self._started.weight))
 
     def catch_up(self, newest: int) -> None:
-        """Update the stored SCAFFOLD correction with the last round in which this organisation trained.
+        """Recompute the stored SCAFFOLD gradient correction from the last round in which this organisation trained.
 
-        The update needs that round's global models, so it is made before they are deleted rather than at the next
-        training. `newest` is the number of the newest committed model.
+        This needs that round's global models, so it is done now, before they are deleted, rather than when the
+        organisation next trains. `newest` is the number of the newest committed model.
         """
         if self._is_first_rule or newest == self._caught_up:
             return

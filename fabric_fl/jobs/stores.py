@@ -117,6 +117,7 @@ def other_stores(settings: ParticipantFile, known: Mapping[str, BlobStore] | Non
 
 
 def _open_blob_store(settings: ParticipantFile, msp_id: str) -> BlobStore:
+    """Open an organisation's blob store at the folder or URL that participant.json gives for it."""
     url = settings.place_of(msp_id)
     if "://" not in url:
         return BlobStore(url)

@@ -12,7 +12,7 @@ from fl_chaincode.records import RUNNING, Head
 
 
 def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
-    """Delete the private copies of this organisation's table that were kept for analyses that have now ended.
+    """Delete the local copies of this organisation's table that were saved for statistical analyses that have ended.
 
     The newest copy is kept.
     """
@@ -20,12 +20,12 @@ def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...]:
-    """Erase a patient from what is kept of earlier analyses; return the tasks that included the patient.
+    """Erase a patient from the local copies of data kept from earlier analyses; return the tasks that included them.
 
     Args:
         ledger: The ledger client, used to find out which tasks are running.
         private: The organisation's private folder.
-        name: The patient's name or number in the tables' column `group`.
+        name: The patient's name or number, as in the column that identifies patients (the schema's `group`).
 
     Raises:
         DataError: A running analysis includes the patient.
@@ -34,6 +34,7 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...
 
 
 def _is_task_running(ledger: FLLedger, task: str) -> bool:
+    """Return whether the ledger shows the task as running; False if the ledger has no such task."""
     try:
         return bool(Head.from_json(ledger.record(Head.key_of(task))).status == RUNNING)
     except LedgerRefused:  # a task of another ledger

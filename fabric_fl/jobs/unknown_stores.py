@@ -31,11 +31,13 @@ class UnknownStores:
         self._looked = clock()
 
     def observe(self, lacking: Sequence[str], model: int) -> None:
-        """Record which trainers' updates are missing for a model, and warn if that has changed.
+        """Warn if updates cannot be fetched because participant.json does not list their trainers' blob stores.
+
+        The warning is repeated only if the trainers or the model change.
 
         Args:
-            lacking: Trainers with an unknown store, whose update no known store has.
-            model: The model's number. Repeated rounds for one model share one timeout.
+            lacking: The trainers whose store is not listed and whose update is in none of the listed stores.
+            model: The number of the model that the updates are for. Repeated rounds for one model share one timeout.
 
         Raises:
             StoreUnknownError: These updates have been missing for a minute.

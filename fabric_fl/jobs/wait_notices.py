@@ -101,9 +101,10 @@ class Announcer:
                 self._notify(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
 
     def _without_own_organisation(self, wait: Wait) -> Wait:
-        """Return `wait` without this organisation among those waited for, so that a job does not report itself.
+        """Return a copy of `wait`, which lists the organisations that a task waits for, without this organisation.
 
-        A `Standstill`, which no organisation can end by starting its job, is returned unchanged.
+        A running job thus never reports that it waits for itself. A `Standstill`, which means that the task cannot
+        continue whichever jobs are running, is returned unchanged.
         """
         if isinstance(wait, Standstill):  # this job cannot end it, so it concerns this organisation too
             return wait
@@ -113,7 +114,7 @@ class Announcer:
 
 
 def awaiting_creation_notice(task: str, sponsor: str, ledger: FLLedger) -> str:
-    """Return the notice that the initial counts are complete and the creator has yet to create the task."""
+    """Return the message that all organisations have counted their records, and the task now waits to be created."""
     return Waiting(
         with_names(f"the initial counts are complete; {task} waits for " + called(sponsor) + " to create it", ledger)
     )

@@ -38,8 +38,9 @@ def run(
 ) -> CommittedModel:
     """Take part in a task, including the record counts before it and any follow-up tasks. Return its newest model.
 
-    If several processes train together for the organisation, only one of them sends transactions. That process calls
-    `then` with the ended task, unless the job was stopped or the organisation has left.
+    If several processes train together for the organisation, only one of them sends transactions. When the task has
+    ended, that process passes it to the callback `then`, unless the job was stopped or the organisation has left the
+    network.
     """
     member.has_left = False
     together = abilities(member.trainer).together  # several processes that train as one
@@ -66,12 +67,12 @@ def run_initial_counts(member: OrganisationContext, task: str, options: RunOptio
 
 
 def count_in_one_rank(member: OrganisationContext, task: str, counts: Task, options: RunOptions) -> bool:
-    """Take part in a task's initial record counts from one process of a distributed job.
+    """Take part in the record counts that precede a task, in a process (rank) of a distributed training run.
 
-    Return whether the task exists afterwards.
+    Return whether the task has been created afterwards.
 
-    A rank can be another process of the same organisation, or a separate organisation. So every rank tries to take
-    part, rank 0 first, and a rank waits if its organisation's job is already running.
+    Ranks may belong to the same organisation or to different ones. So every rank tries to take part, rank 0 first. If
+    another rank is already counting for the same organisation, this one only waits for the task.
     """
     if rank():
         (options.stop or threading.Event()).wait(_HEAD_START_S)
@@ -139,7 +140,7 @@ def _run_as_only_job(member: OrganisationContext, task: str, options: RunOptions
 
 
 def _follow_up(member: OrganisationContext, task: Task, options: RunOptions) -> None:
-    """Take part in the follow-up tasks that an analysis plan requires after this task, if there are any."""
+    """Take part in any further tasks, such as survival curves, that this task's statistical analysis plan asks for."""
     follow_up = kind_of(task.model.kind).follow_up
     if not follow_up or member.msp_id not in (*task.trainers, *task.validators) or options.is_stopped:
         return

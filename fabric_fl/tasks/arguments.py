@@ -162,7 +162,11 @@ def _describe_model(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescript
 def _require_same_training(
     model: Any, loss: Any, optimizer: Any, described: ModelDescription, spec: Mapping[str, Any]
 ) -> None:
-    """Reject a task whose training step would differ from that of the user's own model, loss and optimizer."""
+    """Raise an error if fabric-fl would not train the user's Keras or PyTorch model as the original objects do.
+
+    It compares a training step of `model`, `loss` and `optimizer` with a step of `described`, the task's version of
+    them.
+    """
     settings = {} if optimizer is None else optimizer_fields(optimizer)
     if is_from(model, "torch"):
         from fabric_fl.learning.torch import step_check as torch_steps

@@ -28,17 +28,17 @@ def next_task(
     """Draft a task that continues training for an earlier task's remaining rounds, or that repeats its analysis.
 
     Args:
-        task: The task that is continued.
-        head: That task's head record, which names the newest model.
-        newest: The blob of the newest committed model, from which the new task starts.
-        name: The new task's id.
+        task: The earlier task.
+        head: The ledger's record of the earlier task's progress, which names its newest model.
+        newest: The encoded weights of that model, from which the new task starts.
+        name: The new task's ID.
         without: Organisations that no longer train or validate.
         including: Organisations that train from now on.
-        plain: Whether updates are no longer masked.
+        plain: Whether to turn off masking (secure aggregation) in the new task.
 
     Raises:
-        FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be
-            continued (FL-MODEL-KIND).
+        FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be continued
+            (FL-MODEL-KIND).
     """
     if kind_of(task.model.kind).again and task.adds_up and task.crossing is None:
         return _repeat_analysis(task, name, without, including)
@@ -84,7 +84,10 @@ def next_task(
 
 
 def _repeat_analysis(task: Task, name: str, without: Collection[str], including: Collection[str]) -> TaskDraft:
-    """Draft a task that repeats an analysis on new patients, from a fresh model and the original initial counts."""
+    """Draft a task that repeats a statistical analysis after the organisations have added new patients.
+
+    The new task starts from an unfitted model, and keeps the earlier task's schema and preliminary record counts.
+    """
     trainers = sorted({*task.trainers, *including} - set(without))
     validators = [validator for validator in task.validators if validator not in without]
     if len(trainers) < MIN_GROUP_SIZE or not validators:

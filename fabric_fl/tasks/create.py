@@ -54,7 +54,7 @@ def create_task(
 
 
 def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[str]:
-    """Yield a warning for each revoked data declaration whose data a task's initial model was trained on."""
+    """Yield a warning for each data set that trained a task's initial model and whose use has since been revoked."""
     remedy = f" All its models will carry this warning. To end it: `{command_line('task', 'cancel', task)}`."
     for data in revoked_data(ledger, task, 0):
         yield f"{task} starts from an earlier model. " + data.sentence + remedy
@@ -85,12 +85,12 @@ def checked_draft(
 
 
 def require_funds(ledger: FLLedger, msp_id: str, draft: TaskDraft) -> None:
-    """Reject a task whose reward budget the creator cannot pay. A task that is already on the ledger passes.
+    """Raise an error if a new task's creator has too few tokens for its rewards. An existing task always passes.
 
-    Called before the initial counts, so that no organisation works for a task that cannot be created.
+    Call this before the organisations count their records, so that none works for a task that cannot be created.
 
     Raises:
-        LedgerRefused: FL-TOKEN-FUNDS, with how much is missing and the command that issues it.
+        LedgerRefused: FL-TOKEN-FUNDS, with the number of missing tokens and the command that issues them.
     """
     name, budget = draft.spec["id"], draft.spec["budget"]
     if not isinstance(budget, int) or budget <= 0 or ledger.balance(msp_id) >= budget or ledger.find_task(name):

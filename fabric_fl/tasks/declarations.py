@@ -91,7 +91,10 @@ def declare_examples(ledger: FLLedger, msp_id: str, purpose: str, data: Any, pri
 def _declare_once(
     ledger: FLLedger, msp_id: str, purpose: str, digest: str, num_examples: int, last_round: int | None
 ) -> Declaration:
-    """Write a data declaration to the ledger and return it; reuse the purpose's newest one if it is identical."""
+    """Record on the ledger that a data set may be used for a purpose, and return that `Declaration`.
+
+    If the organisation's newest declaration for the purpose is identical and not revoked, it is returned instead.
+    """
     newest = [declaration for declaration in ledger.declarations(msp_id) if declaration.purpose == purpose][-1:]
     for declaration in newest:
         details = declaration.num_examples, declaration.last_round, declaration.revoked
@@ -110,7 +113,9 @@ def is_plain(declaration: Declaration, data: Path) -> bool:
 
 
 def plain_digest(data: Path) -> str:
-    """Return the SHA-256 of a file, or of a packed folder's concatenated files. It is for local use only.
+    """Return the SHA-256 of a data file, or of the concatenated files of a folder written by `fabric-fl data pack`.
+
+    Use this digest only locally: unlike an HMAC, it lets anyone test guesses about the content.
 
     Raises:
         DataError: The file or folder cannot be read.
@@ -159,4 +164,5 @@ def count_examples(data: Path, reading: ReadingOptions | None) -> int:
 
 
 def _data_file_error(message: str) -> DataError:
+    """Return the `DataError` (FL-DATA-FILE) for a training data file that cannot be used."""
     return DataError(message, code="FL-DATA-FILE", remedy=_REMEDY)

@@ -74,12 +74,12 @@ def calibrate_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds:
 
 
 def set_privacy_budget(ledger: FLLedger, msp_id: str, purpose: str, epsilon: str, delta: str | None) -> None:
-    """Write an organisation's privacy budget (epsilon, delta) for a purpose to the ledger.
+    """Write an organisation's differential privacy budget (epsilon, delta) for one purpose of data use to the ledger.
 
-    If `delta` is None, the budget keeps its present delta, and a new budget gets `DELTA`.
+    If `delta` is None, an existing budget keeps its delta, and a new budget gets 1e-5.
 
     Raises:
-        FabricFLError: As `require_no_task_without_noise`, or the contract rejects the numbers.
+        FabricFLError: The organisation trains without noise in a running task, or the contract rejects the numbers.
     """
     require_no_task_without_noise(ledger, msp_id)
     deltas = {budget.purpose: budget.delta for budget in ledger.budgets(msp_id)}
@@ -107,4 +107,5 @@ def require_no_task_without_noise(ledger: FLLedger, msp_id: str) -> None:
 
 
 def _thousandths_to_decimal_text(thousandths: int) -> str:
+    """Return an integer divided by 1,000 as decimal text, such as "1.25" for 1250."""
     return f"{Decimal(thousandths) / 1000:f}"

@@ -29,10 +29,10 @@ def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
 
 
 def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Iterator[str]:
-    """Yield a warning if a new task has no masking, so that validators can read each organisation's update.
+    """Yield a warning if a new task does not use secure aggregation, which means that validators can read each update.
 
-    This takes a draft's fields rather than a task, because the warning is due before the organisations count their
-    records, when the task does not exist yet.
+    This takes the task's fields as a mapping, because the warning must appear before the task is on the ledger. With
+    `in_form`, the advice refers to the web form instead of the Python argument.
     """
     if not spec.get("masking"):
         remedy = "choose “Hide the updates”" if in_form else 'add masking={"groups": 1}'

@@ -97,9 +97,10 @@ def replace_task(
 
 
 def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
-    """Run `count_data`, which gets a draft's initial counts, for a task that replaces an earlier one.
+    """Return a replacement task's draft with the record counts (histograms) that it needs; None until they exist.
 
-    The earlier task's counts are reused if the schema is the same. Otherwise the data are counted anew.
+    The counts of the task that is replaced are reused if the table schema is the same. Otherwise `count_data` starts a
+    preliminary task that counts the records again.
 
     Raises:
         The same errors as `count_data`.

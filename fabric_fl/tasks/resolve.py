@@ -28,14 +28,15 @@ _SHARED = ("validators", "q", "patience_s", "horizon_rounds", "start")
 
 
 def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) -> TaskDraft:
-    """Complete a task draft: replace names by MSP IDs and, if the task exists, reuse the defaults it was given.
+    """Complete a new task's settings: replace organisations' names by MSP IDs, and choose default validators.
 
-    If the draft names no `validators`, the trainers validate, at most seven of them. The same task file gives the same
-    task even if a later version changes a default. If the file changes any field, all defaults are the current ones.
+    If the draft names no `validators`, the trainers validate, at most seven of them. If the task is already on the
+    ledger, omitted fields get the values that they have there, so an unchanged task file gives the same task even if a
+    later release changes a default. If the file changes any field, all defaults are the current ones.
 
     Args:
         ledger: The ledger, which is only read.
-        draft: The draft from the task file.
+        draft: The settings read from the task file.
         existing: The task that was created from the file; by default the one with the draft's ID.
 
     Raises:

@@ -194,6 +194,7 @@ _SERVER_STEP_DEFAULTS = {
 
 
 def _default_training_settings(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the defaults for a task's local training settings, adapted to the settings that the user has `given`."""
     usual: dict[str, Any] = FIELDS["training"].default
     adaptive = given.get("optimizer", "sgd") != "sgd"  # which need smaller steps
     implied = ({"mu": "0.01"} if given.get("algorithm") == FEDPROX else {}) | (
@@ -203,6 +204,7 @@ def _default_training_settings(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _default_server_step_settings(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the default settings, such as the learning rate, of the server optimiser in `given`, or of FedAvg."""
     step = str(given.get("step", "fedavg"))
     rate = "0.01" if "epsilon" in STEPS.get(step, ()) else "1"
     return {"step": step, "learning_rate": rate} | {name: _SERVER_STEP_DEFAULTS[name] for name in STEPS.get(step, ())}

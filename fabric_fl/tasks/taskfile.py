@@ -89,10 +89,9 @@ class TaskDraft:
     uninherited: Callable[[], TaskDraft] | None = field(default=None, repr=False, compare=False)
 
     def with_terms(self, terms: DataSpec) -> TaskDraft:
-        """Return a copy of the draft with the data specification `terms`, which includes the initial record counts.
+        """Return a copy of this task draft with `terms` as its `DataSpec`: the table schema and column histograms.
 
-        Unless the model was supplied ready-made, its architecture and initial weights are rebuilt for that
-        specification.
+        Unless the user supplied the model's architecture and initial weights, both are rebuilt to fit `terms`.
 
         Raises:
             FabricFLError: The requested model cannot be built from these counts.
@@ -121,22 +120,22 @@ class TaskDraft:
 
 
 def read_task_file(path: Path, fetch: Fetch | None = None) -> TaskDraft:
-    """Parse a YAML task file into a `TaskDraft`. The contract checks the values later, on creation.
+    """Parse a YAML task file into a `TaskDraft`. The contract checks the values later, when the task is created.
 
-    The fields are those of the task's record on the ledger. Under `model`, `architecture` and `initial` name files,
-    relative to the task file: the architecture as JSON, the initial weights as a model blob. `data` also names a file:
-    the schema of all organisations' tables, or the schema of a copied task with its counts. With `data`, `model` may
-    give options of its kind, such as `hidden`, instead of files. Decimals may be quoted or not. `target` and
-    `min_delta` of a stop rule are decimals or per cent, or whole numbers of millionths.
+    The fields are those of the task's record on the ledger. `model.architecture` (JSON) and `model.initial` (the
+    initial weights, as a model blob) are paths relative to the task file. `data` is the path of the schema that all
+    organisations' tables follow; a schema copied from another task may include that task's record counts. If `data` is
+    given, `model` may list options, such as `hidden`, instead of files. Decimals may be quoted or not. `target` and
+    `min_delta` of an early-stopping rule are decimals or per cent, or whole numbers of millionths.
 
     Omitted fields have defaults. The default model is a small neural network whose inputs are the columns of a table.
-    All organisations that train also validate, by majority; of more than seven, seven are drawn. The scoring rule is
-    `standing`, so the task starts when all trainers have joined, unless the file says `start: at once`. All trainers
-    are selected for a round, eight at most where updates are plain. Fields that the kind of model determines may be
-    omitted as well.
+    The trainers are also the validators, and a majority of them is a quorum; if there are more than seven, seven are
+    drawn. Updates are scored by the rule named `standing`, under which the task starts only when all trainers have
+    joined, unless the file says `start: at once`. Every trainer trains in every round, but at most eight do if updates
+    are not masked. Fields that the kind of model determines may be omitted as well.
 
     Args:
-        path: The file.
+        path: The task file.
         fetch: Fetches the model of an earlier task, for `model: {from: TASK}`.
 
     Raises:
@@ -369,8 +368,9 @@ def _read_model(
 ) -> tuple[dict[str, Any], bytes, ModelRequest | None, Mapping[str, Any]]:
     """Build the model that a task file's `model` field describes, from the files it names or from its options.
 
-    Return the `model` entry of the specification, the blob of initial weights, the `ModelRequest` (None for files), and
-    the other task fields that the model fixes.
+    Returns:
+        The task's `model` entry for the ledger; the encoded initial weights; the options from which the model was
+            built, as a `ModelRequest`, or None if it came from files; and other task settings that this model requires.
     """
     names = [name for name, _ in given.named(r".+", "the name of a field")]
     kind = given.mapping((), tuple(names))["kind"].string(r".+", "the kind of a model") if "kind" in names else ""
@@ -415,9 +415,9 @@ def _read_model(
 
 
 def _read_schema(fields: Mapping[str, Field], path: Path) -> DataSpec | None:
-    """Read the schema file that a task's `data` field names, or combine the parties' files of a linked analysis.
+    """Read the table schema from the file that a task file's `data` field names; None if there is no such field.
 
-    Return None if the task has no `data`.
+    For vertical federated learning, `data` lists one schema file per organisation, and these are combined.
     """
     data = fields.get("data")
     if data is None or not data.is_list:

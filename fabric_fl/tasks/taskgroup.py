@@ -60,7 +60,7 @@ class Question:
 
     @classmethod
     def of(cls, ledger: Tasks, task: Task | str) -> Self:
-        """Return the question to which a task belongs, given by its record or its ID."""
+        """Return the `Question` (a main task with its helper tasks) that contains `task`, a `Task` or an ID."""
         record = ledger.find_task(task) if isinstance(task, str) else task
         return cls(ledger, str(task) if record is None else name_of(record))
 
@@ -69,12 +69,12 @@ class Question:
 
     @cached_property
     def task(self) -> Task | None:
-        """The question's main task, which gives its result; None until that task is created."""
+        """The main task, which computes the result, as opposed to its helper tasks; None until it is created."""
         return self._ledger.find_task(self.name)
 
     @cached_property
     def counts(self) -> Task | None:
-        """The task that collects the organisations' initial counts before the main task; None if there is none."""
+        """The preliminary task that counts the organisations' records before the main task; None if there is none."""
         return self._find_own_task(*(counts_id(self.name, version) for version in _COUNTS_ENDINGS))
 
     @cached_property
@@ -84,22 +84,22 @@ class Question:
 
     @cached_property
     def benefit(self) -> Task | None:
-        """The task that compares the common model with each organisation's own; None if there is none."""
+        """The follow-up task that compares the federated model with locally trained models; None if there is none."""
         return self._find_own_task(benefit_id(self.name))
 
     @property
     def tasks(self) -> tuple[Task, ...]:
-        """All existing tasks of the question, in the order in which they run."""
+        """The main task and its existing helper tasks, in the order in which they run."""
         return tuple(task for task in (self.counts, self.task, self.curves, self.benefit) if task is not None)
 
     @property
     def exists(self) -> bool:
-        """Whether the question's main task, or the task of its initial counts, is on the ledger."""
+        """Whether the main task, or the preliminary task that counts records for it, is on the ledger."""
         return self.task is not None or self.counts is not None
 
     @property
     def current(self) -> Task:
-        """The question's main task or, until that is created, the task that collects its initial counts.
+        """The main task or, until that is created, the preliminary task that counts the organisations' records.
 
         Raises:
             LedgerRefused: Neither of the two tasks exists.
@@ -108,10 +108,10 @@ class Question:
 
     @cached_property
     def state(self) -> str:
-        """The question's state: counting (before its main task exists), running, finished or cancelled.
+        """The main task's state: running, finished, cancelled, or counting (records are counted before it exists).
 
         Raises:
-            LedgerRefused: The ledger has no task for this question.
+            LedgerRefused: Neither the main task nor the preliminary task that counts records is on the ledger.
         """
         head = self._ledger.head(self.current.id)
         if self.task is not None:
@@ -120,21 +120,21 @@ class Question:
 
     @cached_property
     def withdrawal(self) -> str:
-        """The reason for which the question's creator has withdrawn it; "" if it is not withdrawn."""
+        """The creator's reason for withdrawing the main task or its preliminary record count; "" if not withdrawn."""
         own = (task for task in (self.task, self.counts) if task is not None and task.sponsor == self.current.sponsor)
         return next(filter(None, map(self._ledger.withdrawal, own)), "")
 
     @property
     def has_ended(self) -> bool:
-        """Whether all of the question's tasks have ended, and none is still to be created."""
+        """Whether the main task and its existing follow-up tasks have ended, or the main task will never be created."""
         if not self.exists or self.state in (COUNTING, RUNNING):
             return False
         return not any(self._ledger.head(task.id).status == RUNNING for task in (self.curves, self.benefit) if task)
 
     def _find_own_task(self, *ids: str) -> Task | None:
-        """Return the first task with one of these IDs that belongs to this question; None if there is none.
+        """Return the first task with one of these IDs that is a helper of this main task; None if there is none.
 
-        The ID is not enough, because any member can create an unrelated task under it.
+        A matching ID is not enough, because any member can create an unrelated task under that ID.
         """
         tasks = map(self._ledger.find_task, ids)
         return next((task for task in tasks if task is not None and name_of(task) == self.name), None)
@@ -166,19 +166,20 @@ def counted_task(counting: str) -> str:
 
 
 def follows_result(task: Task) -> bool:
-    """Return whether a task is an automatic follow-up of a main task: its survival curves or its benefit."""
+    """Return whether a task follows up a main task, to compute survival curves or to compare it with local models."""
     return task.model.kind != COUNTS and name_of(task) != task.id
 
 
 def has_rounded_counts(counts: str | None) -> bool:
-    """Return whether the counting task with this ID rounds its counts to multiples of three, as its suffix shows."""
+    """Return whether a preliminary record-counting task rounds its counts to multiples of three, judging by its ID."""
     return counts is not None and counts.endswith(_COUNTS_ENDINGS[2])
 
 
 def counts_id(task: str, version: int = 1) -> str:
-    """Return the ID of the task that collects a main task's initial counts.
+    """Return the ID of the preliminary task that counts the organisations' records before the task `task`.
 
-    Version 1 of the counting method publishes small counts as 0, and version 2 rounds all counts to multiples of three.
+    The ID's suffix shows the `version` of the counting method: version 1 publishes small counts as 0, and version 2
+    rounds all counts to multiples of three.
     """
     return task + _COUNTS_ENDINGS[version]
 
@@ -189,7 +190,7 @@ def curves_id(name: str) -> str:
 
 
 def benefit_id(name: str) -> str:
-    """Return the ID of the follow-up task that compares a task's common model with each organisation's own."""
+    """Return the ID of the follow-up task that compares a task's federated model with locally trained models."""
     return name + _BENEFIT_ENDING
 
 
@@ -202,10 +203,10 @@ def _plans_curves(data: str | None) -> bool:
 
 
 def require_not_ended(ledger: Tasks, counting: Task) -> None:
-    """Raise if a question was ended or withdrawn during its initial counts, so its main task will never exist.
+    """Raise an error if the main task that should follow the record-counting task `counting` will never be created.
 
     Raises:
-        FabricFLError: The question has ended without a main task (FL-TASK-ENDED).
+        FabricFLError: The counting was cancelled, or the creator withdrew the request (FL-TASK-ENDED).
     """
     question = Question.of(ledger, counting)
     if question.task is None and question.state == CANCELLED:

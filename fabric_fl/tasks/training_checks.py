@@ -1,4 +1,4 @@
-"""Check a task's optimizer, algorithm, local layers and stop metric before the task is created."""
+"""Check a new task's optimizer, training algorithm, personalised (unshared) layers and early-stopping metric."""
 
 from __future__ import annotations
 
@@ -82,4 +82,5 @@ def _uses_weighted_mean(spec: Mapping[str, Any]) -> bool:
 
 
 def _model_option_error(message: str, remedy: str) -> ModelError:
+    """Return the `ModelError` (FL-MODEL-OPTION) for a task's unsupported training setting."""
     return ModelError(message, code="FL-MODEL-OPTION", remedy=remedy)

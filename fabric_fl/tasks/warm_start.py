@@ -47,7 +47,10 @@ def names_earlier_model(model: Field | None) -> bool:
 
 
 def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, DataSpec | None, Task]:
-    """Fetch the model that `model: {from: TASK}` names; return its description, data specification and task.
+    """Fetch the earlier task's model from which a new task starts, as named by `model: {from: TASK}` in a task file.
+
+    Return the model's architecture and weights, the earlier task's `DataSpec` (its table schema) or None, and that
+    task.
 
     Raises:
         TaskFileError: The field names no model that can be trained further.

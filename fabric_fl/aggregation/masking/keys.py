@@ -45,16 +45,16 @@ class MaskingKey:
     def secrets(
         self, purpose: str, task: str, number: int, me: str, others: Mapping[str, str], opened: str = ""
     ) -> dict[str, bytes]:
-        """Derive the 32-byte secret that this member shares with each other member, by the other's MSP id.
+        """Derive the 32-byte masking secret that this member shares with each other member, by the other's MSP ID.
 
         Args:
-            purpose: `ROUND` or `REHEARSAL`.
-            task: The task's id.
-            number: Number of the round or rehearsal.
-            me: This member's MSP id.
-            others: The other members' public keys by MSP id.
+            purpose: `ROUND` for a training round, or `REHEARSAL` for a test in which all members mask zeros.
+            task: The task's ID.
+            number: Number of the round or test.
+            me: This member's MSP ID.
+            others: The other members' public keys by MSP ID.
             opened: ID of the transaction that opened the round, so that a round repeated on a restored ledger gets new
-                secrets. Empty in tasks that use the first version of the masks.
+                secrets. Empty in tasks that use the first version of the masking protocol.
 
         Raises:
             MaskingError: A public key is not valid.

@@ -21,7 +21,7 @@ MASKS = "dc329c1e2620a949c2d707a5733ea6dc0246d152e90d9bda8b732be4cc332036"
 
 
 def sample_key(member: str) -> MaskingKey:
-    """Return a test key that is derived from the member's name, and is therefore not secret."""
+    """Return a member's X25519 key for the self-test of masking. It is derived from the name, so it is not secret."""
     return MaskingKey(hashlib.sha256(member.encode()).digest())
 
 

@@ -35,10 +35,13 @@ class Group:
         self._most = most >> (self._shift + 1)
 
     def mean(self, rows: Int32, update: Int32) -> bool:
-        """Sum the masked `rows`, `[members, elements]`, and write the group's mean into `update`, clipped to ±bound.
+        """Write a masking group's mean update into `update`, summing the members' values so that their masks cancel.
+
+        `rows` has the shape `[members, elements]`. The mean is rounded, and clipped to the task's bound on quantised
+        values.
 
         Returns:
-            Whether honest members could have produced this sum. If not, the content of `update` is meaningless.
+            Whether the sum is small enough to come from valid updates. If not, the content of `update` is meaningless.
         """
         np.copyto(update, rows[0])
         for row in rows[1:]:

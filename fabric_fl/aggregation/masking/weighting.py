@@ -64,11 +64,15 @@ class UpdateWeighting:
         return self._weight_and_quantise(delta, mask.apply_to_blocks)
 
     def _weight_and_quantise(self, delta: Tensors, finish: Finish | None = None) -> Tensors:
+        """Return an update clipped, multiplied by this member's number of examples, and quantised to int32."""
         scale = self.num_examples * 2.0 ** (self.f - self.shift)
         return quantisation.fixed_point(delta, self.bound * 2.0**-self.f, scale, pipeline.cores(), finish)
 
     def _clip_norm(self, x: Tensors, bound: NormBound) -> Tensors:
-        """Clip this member's L2 norm, so that the group's mean stays within the norm bound even after rounding."""
+        """Clip the L2 norm of a weighted, quantised update before it is masked for secure aggregation.
+
+        The limit leaves room for rounding, so that the mean update of the masking group stays within `bound`.
+        """
         rounding_error = isqrt(x.size) // 2 + 1  # each element of the mean is off by at most half a unit
         max_norm = max(Fraction(0), bound.norm * 2**self.f - rounding_error) * self.num_examples / 2**self.shift
         return clip_norm(x, max_norm**2)

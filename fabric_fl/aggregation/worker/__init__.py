@@ -126,6 +126,7 @@ class AggregationWorker:
         return answer
 
     def _start_process(self) -> None:
+        """Start the aggregation worker as a child process, and wait until it reports that it is ready."""
         try:
             # -P keeps the current directory off the import path.
             self._process = subprocess.Popen(
@@ -145,6 +146,7 @@ class AggregationWorker:
             _result_or_raise(greeting)
 
     def _write_request(self, line: str) -> None:
+        """Send one line of JSON to the worker process's standard input."""
         assert self._process is not None
         assert self._process.stdin is not None
         self._process.stdin.write(line)
@@ -158,6 +160,7 @@ class AggregationWorker:
         return json.loads(line) if line.endswith("\n") else None
 
     def _stop_process(self, *, kill: bool = False) -> None:
+        """Stop the worker process, if any, by closing its input. Kill it after five seconds, or at once with `kill`."""
         process, self._process = self._process, None
         if process is None:
             return

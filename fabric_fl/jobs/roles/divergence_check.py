@@ -35,9 +35,10 @@ class DivergenceCheck:
         self._judged: dict[int, bool] = {}
 
     def has_diverged(self, round_: Round, base: BlobFile, model: BlobFile) -> bool:
-        """Return whether a new model's held-out loss exceeds the previous model's by more than the factor `worst`.
+        """Return whether a new model's held-out loss is more than `task.worst` times that of the previous model.
 
-        If several rounds in a row have diverged, this also asks the ledger to cancel the task.
+        Return False if the task sets no such factor, or the organisation has no held-out records. If several rounds in
+        a row have diverged, this also asks the ledger to cancel the task.
         """
         worst = self._context.task.worst
         if worst is None:

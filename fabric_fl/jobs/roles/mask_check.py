@@ -40,17 +40,18 @@ def rehearse_masks(
 ) -> RehearsalResult:
     """Test secure aggregation with the group's other members by masking zeros, and return who masked incorrectly.
 
-    This joins the newest rehearsal if it still lacks this organisation, and otherwise starts a new one.
+    This joins the group's newest test run if this organisation has not taken part in it, and otherwise starts a new
+    one.
 
     Args:
         ledger: The ledger client that signs as this organisation.
-        journal: The organisation's journal of the task, which holds its masking key.
+        journal: The organisation's local files for the task, which hold its masking key.
         task_id: The task's ID.
         me: The organisation's MSP ID.
         wait: Callback that receives the names of the missing members, and returns whether to poll again.
 
     Raises:
-        MaskingError: The key is not in this folder, or a member did not take part (FL-MASK-AWAITED).
+        MaskingError: The journal has no masking key, or a member did not take part (FL-MASK-AWAITED).
         LedgerRefused: The task is not masked, or this organisation has not joined it.
     """
     task = ledger.task(task_id)
@@ -78,10 +79,10 @@ def rehearse_masks(
 
 
 def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
-    """Yield (member, reason) for each member that made a test of secure aggregation fail.
+    """Yield (member, reason) for each member that caused a failed secure aggregation test, in which all mask zeros.
 
-    A member is at fault if its masks do not follow from the pairwise secrets that it published, or if most of its
-    partners derived different secrets.
+    After a failed test, members publish that test's pairwise secrets. A member is at fault if its masked values cannot
+    be reproduced from its secrets, or if most other members derived a different shared secret than it did.
     """
     for member, part in parts.items():
         secrets = {other: bytes.fromhex(secret) for other, secret in (part.secrets or {}).items()}
@@ -101,9 +102,9 @@ def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
 
 
 def _rehearsal_number(ledger: FLLedger, task: str, group: tuple[str, ...], me: str) -> int:
-    """Return the number of the secure aggregation test that the organisation `me` should join.
+    """Return the sequence number of the secure aggregation test run that the organisation `me` should take part in.
 
-    That is its group's newest test if `me` has not yet published a record in it, and otherwise the next number.
+    That is its masking group's newest test run if `me` has not yet taken part in it, and otherwise the next number.
     """
     published = [
         (record.number, record.participant)

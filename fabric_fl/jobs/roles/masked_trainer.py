@@ -87,9 +87,10 @@ class MaskedRole:
         context.done("joined", status.round.number)
 
     def join_again(self, status: TaskStatus) -> bool:
-        """Join a repeated analysis again to announce a new version of this organisation's table; return whether it did.
+        """Tell the ledger that this organisation's table has changed, by joining the task again; return whether it did.
 
-        This applies only while the analysis is waiting for organisations to have new patients.
+        This applies only to a task that repeats an earlier statistical analysis, while that task is waiting for the
+        organisations to add new patients to their tables.
         """
         if status.renewal is None or status.renewal.last == self._compared:
             return False
@@ -106,7 +107,11 @@ class MaskedRole:
         return True
 
     def _send_join_transaction(self, entry: MaskingEntry, table: int) -> None:
-        """Join the masked task on the ledger with this organisation's public key, weight and table version."""
+        """Send the transaction by which this organisation joins a task that uses secure aggregation.
+
+        It carries the organisation's public masking key, its number of examples, and `table`, the version number of its
+        local data table.
+        """
         ledger, task, approval = self._context.ledger, self._context.task, self._context.approval
         try:
             ledger.join_masked(task.id, entry.key.public, entry.num_examples, table, approval)
@@ -136,9 +141,10 @@ class MaskedRole:
             )
 
     def _require_no_exposure_by_membership(self) -> None:
-        """Raise an error if subtracting other masked tasks' sums from this one's would expose a member's update.
+        """Raise ExposureError if subtracting other masked tasks' sums from this task's would reveal a member's update.
 
-        The user can waive this check.
+        This happens, for example, if two tasks' trainers differ by one organisation. The user can waive this check. An
+        update that would be revealed only approximately gives a warning.
         """
         others = self._masked_tasks()
         shown = others.exposed(self._context.task)
@@ -151,9 +157,9 @@ class MaskedRole:
     def _require_no_exposure_by_weights(self) -> None:
         """Raise ExposureError if subtracting other masked tasks' sums from this task's would reveal a member's update.
 
-        This covers the cases that arise from the members' aggregation weights and from which version of its table each
-        member uses. Those that follow merely from who takes part in which task were checked before this organisation
-        joined. The user can waive this check.
+        This check uses what is known only once the members have joined: their aggregation weights, and whether their
+        tables have changed between tasks. The check that needs only the tasks' lists of trainers was made before this
+        organisation joined. The user can waive this check.
         """
         task, others = self._context.task, self._masked_tasks()
         known = {(case.member, case.to) for case in others.exposed(task, use_weights=False)}
@@ -168,23 +174,28 @@ class MaskedRole:
         )
 
     def _masked_tasks(self) -> MaskedTasks:
-        """Return a view of the ledger's masked tasks that shows whether subtracting their sums exposes an update."""
+        """Return a `MaskedTasks` object, which finds updates that subtracting masked tasks' sums would reveal."""
         return MaskedTasks(self._context.ledger, same_populations=self._same_populations())
 
     def _same_populations(self) -> frozenset[str]:
         """Return the IDs of other patient populations that may include the same people as this task's population.
 
-        This follows from what the organisation has stated about its patients, as stored in its private folder.
+        A population is the group of people that a task's analysis plan names. The overlaps are those that the
+        organisation itself has stated, which are stored in its private folder.
         """
         population, private = population_in(self._context.task), self._context.private
         return frozenset() if private is None else Patients.as_answered(population, private).same_populations
 
     def _reject_exposures(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
-        """Raise ExposureError for updates that subtracting masked tasks' sums would reveal; only warn if waived.
+        """Raise ExposureError if subtracting the sums of several masked tasks would reveal a single member's update.
 
-        `shown` lists these updates. One counts if it belongs to this organisation or to one that does not train in the
-        task. It also counts if only this organisation can detect the risk, because it knows that two patient
-        populations overlap. `remedy` returns the advice for the error.
+        If the user has waived this check, only log a warning.
+
+        Args:
+            shown: The updates that could be revealed. Only these count: this organisation's update, those of
+                organisations that do not train in the task, and those whose risk only this organisation can see,
+                because it knows that two patient populations overlap.
+            remedy: Function that returns the advice for the error message.
         """
         context = self._context
         concerned = exposures_to_accept(context.task, shown, context.msp_id)
@@ -200,14 +211,16 @@ class MaskedRole:
             logger.warning("%s joins %s, although %s", context.msp_id, context.task.id, case)
 
     def publish(self, round_: Round) -> bool:
-        """Publish the digest of this organisation's masked update; return False if the key is not in this folder.
+        """Produce this organisation's masked update for a round, and record its digest on the ledger.
 
-        An update in the journal is reused. The ledger accepts one digest per member and round, and only that blob
-        leaves the private folder. So two blobs with the same masks, whose difference would be unmasked, are never
-        disclosed, even if the folder was restored from an older backup or is used on two machines.
+        Return False, without doing so, if the masking key is not in this private folder.
 
-        The update's file is moved to the blob store only when the round accepts no more updates. Otherwise the last
-        member could read its partners' sum before publishing its own update.
+        An update that is already saved for the round is reused. The ledger accepts one digest per member and round, and
+        only that file leaves the private folder. So two files with the same masks, whose difference would be unmasked,
+        are never disclosed, even if the folder was restored from an older backup or is used on two machines.
+
+        The update's file is moved to the blob store only later, when the round accepts no more updates. Otherwise the
+        last member could read the other members' sum before publishing its own update.
         """
         context = self._context
         masking = self.members()
@@ -226,10 +239,11 @@ class MaskedRole:
         return True
 
     def _aggregation_weight(self, round_: Round) -> int:
-        """Return this organisation's weight in all rounds: its number of examples, capped by task and declaration.
+        """Return the weight of this organisation's update in every round of a masked task: its number of examples.
 
-        The weight from earlier masked tasks on the same data is reused, because sums with different weights could be
-        combined to isolate this organisation's update.
+        The weight is at most the task's `max_examples`, and at most the number of examples that the organisation
+        declared on the ledger times the task's epochs. The weight from earlier masked tasks on the same data is reused,
+        because sums with different weights could be combined to isolate this organisation's update.
         """
         context = self._context
         count = abilities(context.trainer).num_examples
@@ -259,9 +273,10 @@ class MaskedRole:
         return int(min(examples, *allowed))
 
     def members(self) -> MaskingEntry | None:
-        """Return the masking key and group, verifying the members' keys on first use.
+        """Return this organisation's secure aggregation key, with the public keys and weights of its masking group.
 
-        Returns None if this organisation joined from another private folder, so that its key is not here.
+        The members' keys are verified on the first call. Return None if this organisation joined the task from another
+        private folder, so that its key is not here.
         """
         if self._masking is None:
             self._masking = self._load_and_verify_group()
@@ -298,7 +313,10 @@ class MaskedRole:
         return entry
 
     def _require_signed_key(self, record: Masking) -> None:
-        """Reject a public key that its owner has not signed: colluding endorsers can write any record."""
+        """Raise MaskingError unless a member's masking key on the ledger is the one in its signed join transaction.
+
+        The ledger's record is not enough, because endorsing peers that collude can write any record.
+        """
         call = self._context.ledger.call_behind(record.key)
         given: dict[str, object] = {"public": record.public, "num_examples": record.num_examples}
         given |= {} if record.approval is None else {"approval": record.approval}
@@ -332,7 +350,11 @@ class MaskedRole:
         ][-1]
 
     def _mask_and_journal_update(self, round_: Round, masking: MaskingEntry, opened: str) -> UpdateEntry:
-        """Mask this round's update and record it in the journal. Reuse an aborted round's update, or else train."""
+        """Produce this round's masked update for secure aggregation, save it locally, and return its journal entry.
+
+        If an aborted round left an update from the same model, only its mask is replaced. Otherwise the model is
+        trained.
+        """
         context, quantisation = self._context, self._context.task.quantisation
         require_reference_masks()
         if round_.groups is None or tuple(sorted(masking.members)) not in round_.groups:
@@ -369,14 +391,14 @@ class MaskedRole:
         return PairMask.of(me, masking.key.secrets(ROUND, task, number, me, others, opened))
 
     def _aborted_round_update(self, round_: Round) -> _EarlierUpdate | None:
-        """Return this organisation's masked update from an aborted round with the same base model, to be masked anew.
+        """Return the masked update that this organisation made from the same model in an aborted round; None if none.
 
-        Training again would be unsafe: subtracting the aborted round's sum of updates from the new round's would reveal
-        changes in a member's data. The update published on the ledger takes precedence over the one in the local
-        journal, which may come from a backup.
+        The caller sends it again with a new mask. Training again would be unsafe: subtracting the aborted round's sum
+        of updates from the new round's would reveal changes in a member's data. The update whose digest is on the
+        ledger takes precedence over the locally saved one, which may come from a backup.
 
-        Return None if there is no such update. If a published update with privacy noise is lost, this charges the
-        privacy budget again on the ledger.
+        If a published update with privacy noise is lost, this charges the privacy budget again on the ledger, because a
+        new update must be trained.
         """
         context, lost = self._context, False
         for number in range(round_.number - 1, round_.j - 1, -1):  # none, unless there were rounds without a model

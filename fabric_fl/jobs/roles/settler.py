@@ -27,10 +27,10 @@ class SettlerRole:
         return any(self._context.msp_id in unsettled.round.validators for unsettled in status.unsettled)
 
     def openings(self, status: TaskStatus) -> list[dict[str, Any]]:
-        """Return the scores that this validator has committed to by hash but not yet revealed, one entry per round.
+        """Return this validator's scores of updates for which the ledger so far has only a hash, one entry per round.
 
-        Each entry has the round's number, nonce, scores and metrics, as the `openings` argument of an attestation
-        needs.
+        Each entry has the round's number, the hash's nonce, the scores and the metrics. The validator publishes the
+        entries in the `openings` field of its next attestation (signed round result).
         """
         owed = []
         for unsettled in status.unsettled:
@@ -46,7 +46,11 @@ class SettlerRole:
         return any(self._advance_settlement(unsettled, status, validator) for unsettled in mine)
 
     def _advance_settlement(self, unsettled: Unsettled, status: TaskStatus, validator: ValidatorRole) -> bool:
-        """Attest late, reveal scores, vote to settle or settle one unpaid round; return whether anything was due."""
+        """Take this validator's next step towards paying one committed round's rewards; return whether it took one.
+
+        The steps, in order, are to sign the round's result if it has not yet done so, to publish its scores, to vote to
+        stop waiting for other validators after a timeout, and to send the transaction that pays the rewards.
+        """
         context, round_ = self._context, unsettled.round
         if context.msp_id not in unsettled.attestations and validator.attest_late(round_, status):
             return True

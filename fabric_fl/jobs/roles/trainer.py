@@ -48,7 +48,7 @@ class CustomRole(Protocol):
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """How many more calls of each contract function, by name, this role waits for before its next step."""
+        """How many more ledger transactions, by contract function name, must occur before `act` has work to do."""
 
     def act(self, status: TaskStatus) -> bool:
         """Do the work that the task currently needs from this organisation, and return whether there was any."""
@@ -109,12 +109,11 @@ class TrainerRole:
         return status.due("updates:Reveal") and self._reveal(round_)
 
     def unseal(self, status: TaskStatus) -> None:
-        """Move this organisation's update to its blob store once the round accepts no more updates.
+        """Let validators read this organisation's update: move it to the blob store once submissions have closed.
 
-        This applies to masked tasks and to those with `sending: sealed`.
-
-        The file stays in the private folder if the round has gone on without this update, or the declaration of the
-        training data is revoked.
+        This applies to tasks in which trainers publish the digest first and hold back the file: masked tasks, and those
+        with `sending: sealed`. The file stays in the private folder if the round has gone on without this update, or if
+        the organisation has revoked its permission to use the training data.
         """
         context, round_ = self._context, status.round
         published = status.reveals.get(context.msp_id)
@@ -128,7 +127,7 @@ class TrainerRole:
             context.done("revealed", round_.number)
 
     def _has_revoked(self, round_: Round) -> bool:
-        """Return whether this organisation has revoked the data declaration under which it was selected for a round."""
+        """Return whether this organisation has revoked its permission, on the ledger, to use its data in this round."""
         context, number = self._context, round_.declarations.get(self._context.msp_id)
         return (
             number is not None
@@ -137,9 +136,10 @@ class TrainerRole:
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """How many calls of each contract function, by name, this role waits for before its next step.
+        """How many ledger transactions, by contract function name, this trainer waits for before its next step.
 
-        Only a `CustomRole`, such as a party of a linked analysis, gives these numbers. Otherwise the mapping is empty.
+        The job uses these numbers to decide when to wake up. The mapping is empty unless the task's kind of model
+        replaces ordinary training with its own protocol (a `CustomRole`), as vertical federated learning does.
         """
         return {} if self._custom is None else self._custom.awaited
 
@@ -161,10 +161,10 @@ class TrainerRole:
         return self._is_trainer_ready(round_.j - 1, self._seed(round_.j, round_.number))
 
     def _is_trainer_ready(self, number: int, seed: int | None = None) -> bool:
-        """Return whether calling the trainer on global model `number` would return without waiting for others.
+        """Return whether the `Trainer` object can work on global model `number` now, without blocking the job's loop.
 
-        A call that waits would block the job's loop. With a `seed`, the question is about the trainer's `train`;
-        without one, about its `check` and `num_examples`. A trainer without `answers_at_once` is always ready.
+        With a `seed`, this asks about its method `train`; without one, about its methods `check` and `num_examples`.
+        Only a trainer that has the optional method `answers_at_once` can be not ready.
         """
         answers = abilities(self._context.trainer).answers_at_once
         if answers is None:
@@ -190,7 +190,11 @@ class TrainerRole:
         self._context.done("joined", status.round.number)
 
     def _check_before_joining(self, status: TaskStatus) -> None:
-        """Check the trainer and data against the newest model; before the first round, simulate any privacy noise."""
+        """Check that the `Trainer` object and its data fit the task's newest model, before joining the task.
+
+        If no round has been committed yet, the task's creator also tests locally whether any DP noise prevents
+        learning.
+        """
         model = self._context.models.read(status.head.j)
         self._check_trainer_once(model)
         if status.head.j == 0:
@@ -228,10 +232,11 @@ class TrainerRole:
             )
 
     def _awaits_sponsor(self, status: TaskStatus) -> bool:
-        """Return whether to withhold this organisation's update until the creator confirms a poorly learning DP task.
+        """Return whether to pause training because a task with DP noise learns nothing and its creator must decide.
 
         This applies if the first two models are no better than a constant prediction on this organisation's records.
-        While it waits, the organisation spends no privacy budget. The creator confirms by sending its own update.
+        While it waits, the organisation spends no privacy budget. The pause ends when the creator submits its own
+        update.
 
         Raises:
             ModelError: This organisation is the creator, and must decide whether the task should continue.
@@ -292,7 +297,11 @@ class TrainerRole:
             )
 
     def _check_trainer_metrics(self, model: ModelBlob) -> None:
-        """Check the trainer's metrics before the first round, if this organisation will publish or compare them."""
+        """Check before the first round that the `Trainer` object returns usable evaluation metrics.
+
+        This is done only if the organisation is a validator that will use them, to score updates or to detect
+        divergence.
+        """
         task, trainer = self._context.task, self._context.trainer
         scores = task.scoring.rule != "none"
         if self._context.msp_id not in task.validators or not (scores or task.worst):
@@ -398,9 +407,10 @@ class TrainerRole:
         return result
 
     def _submit(self, round_: Round, entry: UpdateEntry) -> None:
-        """Submit an update to the round by putting a commitment, a hash that hides its digest, on the ledger.
+        """Submit this organisation's update to a round, by recording a hash of the update on the ledger.
 
-        In a task with `sending: sealed`, the ledger gets the update's digest and size directly instead.
+        Normally that is a commitment: a hash of the file's digest and a nonce, which are both published later. In a
+        task with `sending: sealed`, the ledger gets the digest and size at once, and the file itself is held back.
         """
         context = self._context
         self._publisher.sync()
@@ -472,10 +482,11 @@ def _inherit_own_layers(context: JobContext) -> None:
 
 
 def _example_filter(context: JobContext) -> ExampleFilter | None:
-    """Return a filter of training records that keeps differences between masked tasks' sums from exposing a patient.
+    """Return an `ExampleFilter` that chooses the records to train on in a masked task, to prevent differencing.
 
-    Return None if no filter is needed: statistical analyses have a separate protection against such differencing, DP
-    noise hides single records, and unmasked updates are readable anyway.
+    Differencing means subtracting two tasks' sums of updates to expose a patient who is in only one of them. Return
+    None if no filter is needed: statistical analyses have a separate protection, DP noise hides single records, and
+    unmasked updates are readable anyway.
     """
     task = context.task
     if task.masking is None or task.privacy is not None or kind_of(task.model.kind).adapter:

@@ -104,11 +104,13 @@ class UpdateFetcher:
         return tuple(arrived[participant] for participant in sorted(arrived))
 
     def aggregate(self, inputs: RoundInputs, directory: Path) -> tuple[RoundInputs, AggregationResult]:
-        """Aggregate the gathered updates; return the inputs with their paths in the own store, and the result.
+        """Aggregate a round's updates in the worker process, and keep copies of them in this organisation's blob store.
+
+        Return `inputs` with the paths of those copies, and the aggregation's result.
 
         Raises:
-            AggregationError: As `fabric_fl.aggregation.aggregate`. Verified updates are kept, and the next `gather`
-                looks for corrupt ones in other stores.
+            AggregationError: As `fabric_fl.aggregation.aggregate`. Verified updates are kept. For an update that was
+                corrupt, the next call of `gather` tries other stores.
         """
         try:
             result = self._worker.aggregate(inputs, directory)

@@ -65,12 +65,12 @@ class Computation:
 
     @property
     def fetched(self) -> tuple[str, ...]:
-        """The sorted, distinct digests of the updates that this validator verified and serves from its own store."""
+        """The sorted, distinct digests of the updates that this validator verified and keeps in its blob store."""
         return tuple(sorted({update.digest for update in self.inputs.updates if update.path is not None}))
 
     @property
     def read(self) -> tuple[str, ...]:
-        """The digests of the aggregation's inputs in this validator's store: base model, optimiser state, updates."""
+        """The digests of the files that this aggregation read: previous model, optimiser state and updates."""
         base = [file.digest for file in (self.inputs.model, self.inputs.state) if file is not None]
         return (*base, *self.fetched)
 
@@ -176,7 +176,10 @@ class ValidatorRole:
     # ---------------------------------------------------------------- while updates come in
 
     def _act_on_open_round(self, status: TaskStatus) -> bool:
-        """If trainers are overdue, vote to close the round, then seal or abort it. Return whether a step was taken."""
+        """Vote to stop waiting for trainers whose updates are overdue; return whether a transaction was sent.
+
+        Once a quorum has voted so, close the round to further updates if it has enough, or else start to abort it.
+        """
         round_ = status.round
         missing = frozenset(round_.selected) - frozenset(status.submitted)
         if not self._has_waited_enough(missing, round_.number, OPEN) or self._is_vote_futile(round_):
@@ -205,7 +208,10 @@ class ValidatorRole:
         return not missing & active
 
     def _is_vote_futile(self, round_: Round) -> bool:
-        """Return whether a repeated round would need the same absent trainers, so that voting would not help."""
+        """Return whether it is pointless to vote to close a round that lacks updates from some trainers.
+
+        That is so if the round would be aborted, and its repetition would have to wait for the same absent trainers.
+        """
         return bool(self._context.ledger.awaited(round_.task, round_.number))
 
     # ---------------------------------------------------------------- once no more updates come in
@@ -351,7 +357,10 @@ class ValidatorRole:
         return computation
 
     def _attest(self, round_: Round, computation: Computation, stored: Attestation | None, status: TaskStatus) -> None:
-        """Score the updates, and record this validator's aggregation result and score commitment on the ledger."""
+        """Score a round's updates, then send the ledger this validator's aggregation result and a hash of its scores.
+
+        The scores themselves are published later. `stored` is this validator's earlier attestation, if one is replaced.
+        """
         context, result = self._context, computation.result
         scores = self._scorer.score(round_, computation.inputs, result)
         self._publisher.sync()
@@ -387,12 +396,14 @@ class ValidatorRole:
     # ---------------------------------------------------------------- decisions
 
     def _commit_or_vote(self, status: TaskStatus, computation: Computation) -> bool:
-        """Commit the round if a quorum has attested the same result as this validator, and it is this validator's turn.
+        """Commit the round's model, or vote to end the wait for validators; return whether a transaction was sent.
 
-        If no result can reach a quorum, call the contract's commit anyway, so that it fixes which updates are included
-        or records a dispute. Otherwise, after a timeout, vote to close the round, or to abort it if it is disputed.
+        The model is committed once a quorum of validators has attested (signed) the result that this validator
+        computed. Validators try to commit one after another to avoid conflicts, so this one first waits for its turn.
 
-        Return whether a transaction was sent.
+        If no result can reach a quorum, the contract's commit is called anyway: the contract then decides which updates
+        are included, or marks the round as disputed. Otherwise, after a timeout, this validator votes to close the
+        round, or to abort it if it is disputed.
         """
         round_, ledger, task = status.round, self._context.ledger, status.task.id
         proven = [
@@ -455,6 +466,7 @@ class ValidatorRole:
         return len(_voters(status, ABORT)) >= status.round.q and self._send_abort_transaction(status.round)
 
     def _send_abort_transaction(self, round_: Round) -> bool:
+        """Send the transaction that aborts a round without a new model, report the step, and return True."""
         self._context.ledger.abort(round_.task, round_.number)
         self._context.done("aborted", round_.number)
         return True
@@ -479,6 +491,7 @@ class ValidatorRole:
 
 
 def _evict_from_page_cache(store: BlobStore, digests: Iterable[str]) -> None:
+    """Let the operating system drop the blob store's files with these digests from its page cache."""
     for digest in digests:
         store.release(digest)
 

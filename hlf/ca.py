@@ -234,7 +234,10 @@ def _attribute_requests(attributes: Iterable[str] | None) -> list[_AttributeRequ
 
 
 def _certificates_file(owner: object, pem: bytes) -> str:
-    """Write root certificates to a temporary file for ``requests``. The file is deleted together with ``owner``."""
+    """Write root certificates to a temporary PEM file, as the `requests` library needs, and return its path.
+
+    The file is deleted when the object `owner` is garbage-collected, or when the process exits.
+    """
     with tempfile.NamedTemporaryFile(prefix="fabric-fl-ca-", suffix=".pem", delete=False) as file:
         file.write(pem)
     weakref.finalize(owner, Path(file.name).unlink, missing_ok=True)

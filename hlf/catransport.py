@@ -25,9 +25,9 @@ class Transport(CAClient):  # type: ignore[misc]  # the library has no types
         self._timeout = timeout
 
     def generateAuthToken(self, req: Any, registrar: Enrollment) -> Enrollment:  # noqa: N802 -- theirs
-        """Override fabric-sdk-py's token generation to return the registrar's credentials unchanged.
+        """Return the registrar's credentials unchanged, where fabric-sdk-py would create an authorisation token.
 
-        `_send` creates the authorisation token from them later, once the request's exact bytes are known.
+        The token must sign the HTTP request's exact bytes, so `_send` creates it later from these credentials.
         """
         return registrar
 

@@ -65,7 +65,7 @@ class Authority:
     registrar: tuple[str, str] | None = field(default=None, repr=False)
 
     def to_json(self) -> dict[str, Any]:
-        """Return the CA's entry in a Fabric connection profile."""
+        """Return the JSON object that describes this certificate authority in a Fabric connection profile."""
         record: dict[str, Any] = {
             "url": f"https://{self.address}",
             "caName": self.name,
@@ -98,16 +98,18 @@ def write_participant_file(
 ) -> None:
     """Write participant.json, the file beside an organisation's connection profile that holds fabric-fl's settings.
 
-    Paths in the file are relative to its folder. A blob store keeps models and updates off the ledger.
+    Paths in the file are relative to its folder. A blob store is the folder or server in which an organisation keeps
+    models and model updates, which are not stored on the ledger.
 
     Args:
-        folder: The organisation's folder.
+        folder: The organisation's folder, in which the file is written.
         msp_id: The organisation's MSP id.
-        channel: The channel to take part on.
-        chaincode: The chaincode's name on that channel.
+        channel: The name of the Fabric channel on which the organisation takes part in federated learning.
+        chaincode: The name of fabric-fl's chaincode on that channel.
         stores: Locations of the other organisations' blob stores, by MSP id.
         store: Location of this organisation's blob store.
-        spent: The file that records the privacy budget spent; "" for the default in the user's state folder.
+        spent: Path of the file that records how much of the differential privacy budget has been spent. With "", the
+            default file in the user's state folder is used.
     """
     record = {
         "schema": 1,
@@ -128,7 +130,11 @@ def write_participant_file(
 def write_client_files(
     folder: Path, own: Member, members: Sequence[Member], orderers: Sequence[Server], channel: str
 ) -> None:
-    """Write an organisation's connection profile, TLS roots, core.yaml and environment files, but no identities."""
+    """Write the files with which an organisation's clients connect to the network into its folder.
+
+    These are the connection profile, the TLS root certificates, and `core.yaml`, `env` and `admin.env` for Fabric's
+    `peer` command. The clients' own certificates and keys are not written.
+    """
     make_private(folder / "tls")
     (folder / "tls" / "ca.pem").write_bytes(own.peers[0].tls_ca)
     (folder / "tls" / "orderer.pem").write_bytes(orderers[0].tls_ca)
@@ -144,11 +150,15 @@ def write_client_files(
 
 
 def _write_shell_exports(path: Path, variables: Mapping[str, str]) -> None:
+    """Write a shell script with one `export NAME=value` line for each environment variable."""
     path.write_text("".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()))
 
 
 def extend_path(folder: Path, programs: Sequence[str]) -> None:
-    """Make an organisation's `env` and `admin.env` add the folders of Fabric's programs to the end of PATH."""
+    """Edit the shell scripts `env` and `admin.env` in an organisation's folder, so that they append `programs` to PATH.
+
+    `programs` lists the folders that hold Fabric's binaries, such as `peer`. If it is empty, nothing changes.
+    """
     for path in (folder / "env", folder / "admin.env") if programs else ():
         lines = [line for line in path.read_text().splitlines() if not line.startswith("export PATH=")]
         write_atomically(path, "\n".join([*lines, f'export PATH="$PATH":{shlex.quote(":".join(programs))}', ""]))

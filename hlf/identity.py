@@ -267,6 +267,7 @@ class SigningIdentity:
 
     @property
     def msp_id(self) -> str:
+        """The MSP ID of the identity's organisation, such as `Org1MSP`."""
         return self.identity.msp_id
 
     def serialize(self) -> bytes:
@@ -297,6 +298,7 @@ def _identities_in_folder(directory: Path, msp_id: str) -> Iterator[Identity]:
 
 
 def _ecdsa_private_keys_in_folder(directory: Path) -> Iterator[ec.EllipticCurvePrivateKey]:
+    """Yield the unencrypted ECDSA private keys in a folder's PEM files, by file name, skipping all other files."""
     for file in _sorted_files_in_folder(directory):
         try:
             key = serialization.load_pem_private_key(read_pem(file), None)
@@ -307,6 +309,7 @@ def _ecdsa_private_keys_in_folder(directory: Path) -> Iterator[ec.EllipticCurveP
 
 
 def _sorted_files_in_folder(directory: Path) -> list[Path]:
+    """Return the paths of the files directly in a folder, sorted by name."""
     return sorted(path for path in directory.glob("*") if path.is_file())
 
 

@@ -136,6 +136,11 @@ class MSP:
         return self._cached_chain(identity)
 
     def _build_certificate_chain(self, identity: Identity) -> tuple[x509.Certificate, ...]:
+        """Return the certificates from the identity's own up to a root CA of this MSP, ignoring expiry and revocation.
+
+        Raises:
+            InvalidIdentity: There is no such chain, or the certificate is a CA's or has an unacceptable extension.
+        """
         certificate = identity.certificate
         try:
             if _is_ca(certificate):
@@ -159,7 +164,10 @@ class MSP:
         raise InvalidIdentity("the supplied identity is not valid: certificate signed by unknown authority")
 
     def certifiers_identifier(self, identity: Identity) -> bytes:
-        """Return the SHA-256 hash of an identity's CA certificates, by which OU-based policies identify the issuers."""
+        """Return the SHA-256 of the chain of CA certificates that issued an identity's certificate.
+
+        A policy that requires an organisational unit (OU) uses this hash to name the CAs that must have issued it.
+        """
         authorities = self.chain(identity)[1:]
         return hashlib.sha256(b"".join(each.public_bytes(Encoding.DER) for each in authorities)).digest()
 
@@ -223,6 +231,7 @@ def _ca_signed_crl(authority: x509.Certificate, crl: x509.CertificateRevocationL
 
 
 def _is_ca(certificate: x509.Certificate) -> bool:
+    """Return whether a certificate's basic constraints mark it as that of a certificate authority."""
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:

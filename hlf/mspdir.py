@@ -66,6 +66,10 @@ def make_private(directory: Path) -> None:
 
 
 def _write_numbered_pem_files(directory: Path, name: str, contents: Sequence[bytes]) -> None:
+    """Write each PEM to a file in `directory`: `<name>.pem`, `<name>-1.pem` and so on.
+
+    If there is nothing to write, only the directory's parent is created.
+    """
     for number, content in enumerate(contents):
         make_private(directory)
         suffix = "" if number == 0 else f"-{number}"

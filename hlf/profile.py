@@ -305,9 +305,12 @@ class ConnectionProfile:
         return participant
 
     def _no_entry_error(self, group: str, otherwise: str) -> ProfileError:
-        """Return the error to raise when the profile has no usable peer or CA for the organisation.
+        """Return the error to raise when the connection profile has no usable peer or CA for the client's organisation.
 
-        This is the error of the first entry that could not be read, or else one with the message `otherwise`.
+        Args:
+            group: The profile's section, such as `peers`. If one of the organisation's entries in it could not be read,
+                the first such error is returned.
+            otherwise: The error message to use if no entry was unreadable.
         """
         for name, error in self.unreadable.items():
             if name.startswith(f"own {group}."):
@@ -384,7 +387,10 @@ def _own_organisation(root: Section, organizations: Mapping[str, Section]) -> Se
 def _read_group(
     root: Section, group: str, read: Callable[[str, Section], _Named], unreadable: dict[str, ProfileError]
 ) -> dict[str, _Named]:
-    """Parse a connection profile's peers, orderers or CAs by name, recording each invalid entry's error instead."""
+    """Parse each entry in one section of a connection profile, such as `peers`, and return the valid ones by name.
+
+    `read` parses one entry. An invalid entry is skipped, and its error is stored in `unreadable`.
+    """
     entries = {}
     for name, section in root.sections(group).items():
         try:
@@ -399,7 +405,12 @@ def _own_entries(
 ) -> tuple[_Named, ...]:
     """Return the peers or CAs that a connection profile lists for the client's own organisation.
 
-    If a name has no valid entry in the profile, a warning is logged and the error is stored in `unreadable`.
+    Args:
+        own: The profile's section for that organisation.
+        group: The profile's section that describes the entries, such as `peers`.
+        names: The names that the organisation's section lists.
+        known: The entries of `group` that could be parsed, by name.
+        unreadable: Errors by entry. A name that is not in `known` is skipped with a warning, and its error added here.
     """
     for name in names:
         if name not in known:
@@ -455,6 +466,7 @@ def _parse_endpoint(name: str, section: Section, client: tuple[bytes, bytes] | N
 
 
 def _parse_certificate_authority(name: str, section: Section) -> Authority:
+    """Parse a CA's entry in a connection profile into its URL, CA name, TLS root certificates and registrar."""
     url = section.text("url").rstrip("/")
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.path:
@@ -495,6 +507,7 @@ def _parse_store_options(options: Field, own: str, stores: Mapping[str, str]) ->
 
 
 def _resolve_relative_to_file(file: Path, path: str) -> Path:
+    """Return `path` as an absolute path, expanding `~` and taking a relative path from the folder of `file`."""
     return (file.parent / Path(path).expanduser()).resolve()
 
 

@@ -74,7 +74,7 @@ class Section:
         return self.values.get(key) not in (None, "", [], {})
 
     def texts(self, key: str) -> tuple[str, ...]:
-        """Return a list of strings as a tuple, which is empty if the key is absent."""
+        """Return the list of strings under a key of a profile's section as a tuple, empty if the key is absent."""
         values: list[Any] = self._require_value_of_type(key, list) if self.has(key) else []
         if not all(isinstance(value, str) and value for value in values):
             raise self.error(f"{key!r} is not a list of texts")
@@ -94,11 +94,13 @@ class Section:
         return {name: group.section(name) for name in group.values if group.has(name)}
 
     def certificates(self, key: str) -> bytes | None:
-        """Return the certificates from ``{"pem": …}`` or ``{"path": …}``, or None if the key is absent."""
+        """Return the PEM certificates that a profile's field gives inline or by path, or None if it is absent."""
         return self.pem(key, "CERTIFICATE")
 
     def pem(self, key: str, kind: str) -> bytes | None:
-        """Return the PEM of ``{"pem": …}`` or ``{"path": …}``; paths are relative to the file.
+        """Return the certificate or private key that a field of a connection profile gives, as PEM bytes.
+
+        The field holds either the text, as ``{"pem": …}``, or a file relative to the profile, as ``{"path": …}``.
 
         Args:
             key: The field's name. If the field is absent, None is returned.
@@ -122,6 +124,7 @@ class Section:
         return pem.encode()
 
     def _require_value_of_type(self, key: str, kind: type[_Value]) -> _Value:
+        """Return the value under a key, or raise `ProfileError` if it is missing or is not of type `kind`."""
         if key not in self.values:
             raise self.error(f"{key!r} is missing")
         value = self.values[key]

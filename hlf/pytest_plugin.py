@@ -31,7 +31,10 @@ _SIGNAL_GRACE_S = 0.1
 
 @pytest.fixture(scope="session")
 def fabric_devnet() -> Iterator[Callable[..., Network]]:
-    """Return a factory of `hlf.testing.Network`s. Equal arguments share a network, and all stop with the session."""
+    """Provide tests with a function that starts a local Fabric-compatible network, an `hlf.testing.Network`.
+
+    Calls with equal arguments return the same network. All networks are stopped at the end of the pytest session.
+    """
     # Imported late, because every pytest run in this environment loads this module.
     from hlf.testing import Network
 

@@ -249,10 +249,11 @@ class Network:
             raise NetworkError(f"the network is not ready after {self._time_limit:.0f} s\n{tails}")
 
     def _last_log_lines(self, name: str) -> str:
+        """Return the last 20 lines of the log file of the test network's process with this name."""
         return "\n".join(self.log(name).read_text(errors="replace").splitlines()[-20:])
 
     def complete_folders(self) -> None:
-        """Do nothing. Subclasses override this hook to add their clients' files to the organisations' folders."""
+        """Do nothing. A subclass overrides this to add its application's files to each organisation's client folder."""
 
 
 def msp_ids(organizations: int) -> tuple[str, ...]:
@@ -278,6 +279,7 @@ def _majority_endorsement_policy(msp_ids: Collection[str]) -> str:
 
 
 def _accepts_tcp_connections(address: str) -> bool:
+    """Return whether a TCP connection to `host:port` can be opened within a second."""
     host, _, port = address.rpartition(":")
     try:
         socket.create_connection((host, int(port)), 1).close()
@@ -287,7 +289,7 @@ def _accepts_tcp_connections(address: str) -> bool:
 
 
 def _can_execute(contract: Contract, msp_id: str) -> bool:
-    """Return whether an organisation's peer can run the chaincode, by evaluating an empty proposal."""
+    """Return whether an organisation's peer can run the chaincode, by sending a query with an empty function name."""
     try:
         contract.new_proposal("", endorsing_organizations=[msp_id]).evaluate()
     except EvaluateError as error:

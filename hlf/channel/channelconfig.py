@@ -181,6 +181,7 @@ def _parse_config_value(group: configtx_pb2.ConfigGroup, key: str, message_type:
 
 
 def _parse_fabric_msp_config(group: configtx_pb2.ConfigGroup) -> Any:
+    """Return the `FabricMSPConfig` message (MSP ID, CA certificates) of an organisation's configuration group."""
     return unmarshal(msp_config_pb2.FabricMSPConfig, _parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).config)
 
 
@@ -236,6 +237,7 @@ def _read_consenters(orderer: configtx_pb2.ConfigGroup) -> dict[int, bytes]:
 
 
 def _read_orderer_batch_settings(orderer: configtx_pb2.ConfigGroup) -> BatchSettings:
+    """Return the orderer's limits on a block's size and waiting time, from the channel's `Orderer` config group."""
     size = _parse_config_value(orderer, "BatchSize", orderer_pb2.BatchSize)
     timeout = _parse_config_value(orderer, "BatchTimeout", orderer_pb2.BatchTimeout).timeout
     return BatchSettings(

@@ -25,10 +25,11 @@ def compute_update(
 def _diff_config_group(
     before: configtx_pb2.ConfigGroup, after: configtx_pb2.ConfigGroup
 ) -> tuple[configtx_pb2.ConfigGroup, configtx_pb2.ConfigGroup, bool]:
-    """Compare two versions of a channel configuration group, and return (read set, write set, whether it changed).
+    """Compare a channel configuration group before and after a change, and return (read set, write set, is changed).
 
-    A group's own version changes when an element is added or removed, or its mod_policy changes. All unchanged elements
-    are then listed with their current versions.
+    The read set lists the version numbers that the resulting configuration update depends on, and the write set holds
+    the changed values, policies and subgroups. The group's own version number is increased if one of these is added or
+    removed, or if its `mod_policy` changes. Both sets then also list the unchanged ones, with their current versions.
     """
     read = configtx_pb2.ConfigGroup(version=before.version)
     written = configtx_pb2.ConfigGroup(version=before.version)

@@ -39,7 +39,10 @@ class _Key(NamedTuple):
 
     @property
     def group(self) -> str:
-        """The path of the configuration group in which this element's relative `mod_policy` is looked up."""
+        """The path of the channel configuration group that contains this value or policy, or a group's own path.
+
+        A `mod_policy` (the policy that must approve changes) with a relative name is looked up in this group.
+        """
         return "/" + "/".join(self.path if self.kind == _GROUP else self.path[:-1])
 
 
@@ -91,8 +94,8 @@ def apply_update(
     """Apply a signed update to a channel's current configuration, and return the new configuration.
 
     Raises:
-        ConfigUpdateRefused: A required signature is missing, the update is for another channel, or it expects other
-            versions of the configuration's elements than the current ones.
+        ConfigUpdateRefused: A required signature is missing, the update is for another channel, or it was computed from
+            an outdated configuration, so that the version number of a group, value or policy does not match.
         MalformedMessage: Part of the update cannot be parsed.
     """
     update = unmarshal(configtx_pb2.ConfigUpdate, signed.config_update)
@@ -113,11 +116,13 @@ def _config_update_signatures(signed: configtx_pb2.ConfigUpdateEnvelope) -> Iter
 def _authorise_and_merge_update(
     current: ChannelConfig, update: configtx_pb2.ConfigUpdate, signers: list[Identity]
 ) -> _Elements:
-    """Check a channel configuration update's versions and signers, and return all elements with it applied.
+    """Check that a channel configuration update is current and authorised, and return the updated configuration.
+
+    The result is a flat mapping of every group, value and policy of the configuration by its path.
 
     Raises:
-        ConfigUpdateRefused: The update expects other versions than the current ones, or a changed element's policy is
-            not satisfied.
+        ConfigUpdateRefused: The update changes nothing, its version numbers do not follow from the current ones, or a
+            changed group, value or policy has no `mod_policy` or one that the signers do not satisfy.
     """
     present = dict(_flatten(current.config.channel_group, _ROOT))
     read = dict(_flatten(update.read_set, _ROOT))

@@ -76,7 +76,7 @@ def implicit_collection_owner(collection: str) -> str | None:
 
 
 def policy_reference(path: str) -> bytes:
-    """Return an ``ApplicationPolicy`` that points at a policy of the channel."""
+    """Return a serialised `ApplicationPolicy` that refers to a channel policy by its path in the configuration."""
     reference: bytes = policy_pb2.ApplicationPolicy(channel_config_policy_reference=path).SerializeToString()
     return reference
 
@@ -188,9 +188,10 @@ class ChaincodeDefinition:
         )
 
     def public_writes(self, get_state: GetState | None = None) -> list[tuple[str, bytes]]:
-        """Return the (key, value) pairs to write to the public `_lifecycle` state for this chaincode definition.
+        """Return the (key, value) pairs that a transaction must write to commit this chaincode definition.
 
-        Keys that already have the right value, according to `get_state`, are omitted.
+        The keys are in the public state of Fabric's `_lifecycle` chaincode. If `get_state`, which reads that state, is
+        given, keys that already have the right value are omitted.
         """
         fields = {"Sequence": self.sequence, **self.parameters()}
         return state_entries(NAMESPACES, self.name, DEFINITION_TYPE, fields, get_state)
@@ -214,7 +215,7 @@ def read_definition(get_state: GetState, name: str) -> ChaincodeDefinition | Non
 
 
 def state_reader(snapshot: Snapshot) -> GetState:
-    """Return a function that reads ``_lifecycle`` keys from a snapshot."""
+    """Return a function that gives a key's value, or None, from the `_lifecycle` state in a ledger snapshot."""
 
     def get_state(key: str) -> bytes | None:
         entry = snapshot.get(NAMESPACE, key)
@@ -224,7 +225,7 @@ def state_reader(snapshot: Snapshot) -> GetState:
 
 
 def defined_names(snapshot: Snapshot) -> list[str]:
-    """Return the names of all chaincodes that are defined, sorted."""
+    """Return the sorted names of all chaincodes that have a committed definition in a ledger snapshot."""
     prefix = metadata_key(NAMESPACES, "")
     return [
         key.removeprefix(prefix)

@@ -201,6 +201,7 @@ def _tbs_certificate_bytes(identity: Identity) -> bytes:
 
 
 def _is_in_organizational_unit(identity: Identity, unit: msp_principal_pb2.OrganizationUnit, msps: MSPManager) -> bool:
+    """Return whether an identity has the MSP, organisational unit (OU) and issuing CAs that a policy requires."""
     if identity.msp_id != unit.msp_identifier:
         return False
     msp = msps[identity.msp_id]

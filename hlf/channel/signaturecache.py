@@ -39,7 +39,7 @@ class SignatureCache:
         return self._msps.deserialize(identity)
 
     def verify(self, identity: Identity, message: bytes, signature: bytes) -> bool:
-        """Return whether the identity signed the message."""
+        """Return whether `signature` is the identity's valid signature of the message, caching successful checks."""
         serialized = identity.serialize()
         key = hashlib.sha256(
             b"".join(len(each).to_bytes(8, "big") + each for each in (serialized, signature, message))

@@ -108,9 +108,10 @@ class TxValidator:
         The ID is "" if the transaction is invalid.
 
         Args:
-            envelope: The transaction.
-            snapshot: The ledger before its block.
-            changed: Keys whose key-level endorsement policy was set earlier in the block. This transaction's are added.
+            envelope: The serialised transaction.
+            snapshot: The ledger's state before the block that contains the transaction.
+            changed: The keys whose key-level endorsement policy was set by earlier transactions of the same block. The
+                keys for which this transaction sets a policy are added to the set.
         """
         try:
             return VALID, self._check_transaction(envelope, snapshot, set() if changed is None else changed)
@@ -144,6 +145,7 @@ class TxValidator:
         signature_header: common_pb2.SignatureHeader,
         envelope: common_pb2.Envelope,
     ) -> None:
+        """Mark a transaction as invalid, by raising `_Invalid`, unless a member of this channel validly signed it."""
         try:
             # Fabric also reports an unknown channel as a bad creator signature, because it knows no members there.
             if channel_header.channel_id == self._config.channel_id:
@@ -222,7 +224,11 @@ class TxValidator:
             yield self._policy(self._general_policy(definition, collection))
 
     def _general_policy(self, definition: lifecycle_tx.ChaincodeDefinition, collection: str) -> bytes:
-        """Return a collection's endorsement policy, or the chaincode's if the collection has none."""
+        """Return the serialised endorsement policy for writes to a key that has no key-level policy.
+
+        This is the policy of the key's private data collection, or the chaincode's if the key is public or the
+        collection has no policy.
+        """
         if collection == PUBLIC:
             return definition.validation_parameter
         owner = lifecycle_tx.implicit_collection_owner(collection)
@@ -249,7 +255,10 @@ class TxValidator:
 def _unsupported_reason(
     namespace: str, definition: lifecycle_tx.ChaincodeDefinition | None, snapshot: Snapshot
 ) -> str | None:
-    """Return why this validator cannot check a chaincode's endorsements, or None if it can."""
+    """Return why a chaincode's transactions cannot be validated by this Python implementation, or None if they can.
+
+    It supports neither chaincodes defined with Fabric 1.4's lifecycle, nor custom validation plugins.
+    """
     if definition is None:
         legacy = namespace == _LSCC or snapshot.get(_LSCC, namespace) is not None
         return "it was defined by the lifecycle of Fabric 1.4" if legacy else None
@@ -271,6 +280,7 @@ def _parse_and_check_headers(
 
 
 def _has_nonce_and_creator(header: common_pb2.SignatureHeader) -> bool:
+    """Return whether a signature header has both a nonce and the serialised identity of its signer."""
     return bool(header.nonce and header.creator)
 
 

@@ -20,7 +20,10 @@ from hlf.ledger.kvledger import KVLedger, LedgerCorrupt, LedgerInUse
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run a devnet; return the process's exit status."""
+    """Run a development Fabric network from command-line arguments until it is stopped, and return the exit status.
+
+    With `--rebuild-dbs`, the ledger's state is rebuilt from its blocks instead, and no network is started.
+    """
     options = _build_argument_parser().parse_args(arguments)
     logging.basicConfig(
         stream=sys.stderr, level=options.log_level, format="%(asctime)s %(levelname)s %(name)s: %(message)s"
@@ -43,6 +46,7 @@ def _is_relevant_record(record: logging.LogRecord) -> bool:
 
 
 async def _run_devnet_until_signal(config: DevnetConfig, ready_file: Path | None) -> None:
+    """Start the development network, announce that it is ready, and run it until SIGTERM or SIGINT arrives."""
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -99,6 +103,7 @@ def _announce_ready(devnet: Devnet, ready_file: Path | None) -> None:
 
 
 def _build_argument_parser() -> argparse.ArgumentParser:
+    """Return the parser for the command-line options of `python -m hlf.devnet`."""
     parser = argparse.ArgumentParser(prog="python -m hlf.devnet", description=__doc__)
     parser.add_argument("config", nargs="?", type=Path, help="configuration file; instead of the flags below")
     parser.add_argument("--home", type=Path, help="folder of the client files, and of keys and ledger")

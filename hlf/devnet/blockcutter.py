@@ -27,10 +27,10 @@ class BlockCutter:
     def ordered(self, envelope: bytes, size: int) -> list[list[bytes]]:
         """Add a transaction to the pending batch, and return the batches that are now ready to become blocks.
 
-        There are at most two.
+        The result has at most two batches, each a list of serialised transactions.
 
         Args:
-            envelope: The transaction.
+            envelope: The serialised transaction.
             size: The size of the transaction's payload and signature, in bytes.
         """
         batches = []

@@ -123,7 +123,7 @@ class ChaincodeStream:
         """Connect to the chaincode process, complete its registration, and start exchanging messages with it.
 
         Args:
-            time_limit: Seconds that a process which listens may take to register.
+            time_limit: Seconds to wait for the chaincode to identify itself with its REGISTER message.
 
         Raises:
             ChaincodeError: The process is unreachable, times out, or registers as a different chaincode.
@@ -175,6 +175,7 @@ class ChaincodeStream:
         await self._call.write(Message(type=Message.READY, payload=parameters.SerializeToString()))
 
     async def _write_queued_messages(self) -> None:
+        """Send each queued message to the chaincode process over the gRPC stream, until the stream ends."""
         with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):  # the reader sees the stream's end too
             while True:
                 await self._call.write(await self._outgoing.get())
@@ -236,15 +237,16 @@ class ChaincodeSupport:
         self._streams: dict[tuple[str, ChaincodeServer], asyncio.Task[ChaincodeStream | InProcessChaincode]] = {}
 
     def is_system_chaincode(self, name: str) -> bool:
+        """Return whether the name is that of a chaincode built into the peer, such as `qscc` or `_lifecycle`."""
         return name in self._builtins
 
     async def execute(
         self, params: TransactionParams, name: str, chaincode_input: chaincode_pb2.ChaincodeInput
     ) -> tuple[proposal_response_pb2.Response, chaincode_event_pb2.ChaincodeEvent | None]:
-        """Run a chaincode and return its response and event, whatever the response's status.
+        """Run a chaincode and return (its response, the event that it emitted or None), even for an error response.
 
         Raises:
-            ChaincodeError: The chaincode did not complete.
+            ChaincodeError: The chaincode could not be reached, failed, or gave no valid response.
         """
         try:
             message = await self._invoke(params, name, chaincode_input)

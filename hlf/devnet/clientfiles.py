@@ -26,7 +26,7 @@ class Addresses:
 def write_client_files(
     output: Path, channel_id: str, members: Sequence[Addresses], orderer: Organization, orderer_address: str
 ) -> None:
-    """Write each organisation's identities, connection profile and environment files to ``<output>/<name>/``."""
+    """Write each organisation's identities, connection profile and environment files to `<output>/<organisation>/`."""
     described = [_member_for_profile(each) for each in members]
     orderers = [_server_for_profile(f"orderer.{orderer.name}", orderer, orderer_address)]
     for member, own in zip(members, described, strict=True):

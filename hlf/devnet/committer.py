@@ -44,7 +44,7 @@ class Committer:
 
     @property
     def height(self) -> int:
-        """The ledger height: the number of blocks that have been committed and reported to waiting callers."""
+        """The number of committed blocks. A new block counts only from when the callers waiting for it are notified."""
         return self._height
 
     async def commit(self, block: common_pb2.Block) -> CommittedBlock:
@@ -108,6 +108,7 @@ class Committer:
                 waiter.set_exception(LedgerClosed("the ledger is closed"))
 
     def _raise_if_closed(self) -> None:
+        """Raise `LedgerClosed` if this committer has been closed."""
         if self._closed:
             raise LedgerClosed("the ledger is closed")
 
@@ -121,6 +122,7 @@ class Committer:
         return committed
 
     def _validate_and_commit_block(self, block: common_pb2.Block) -> CommittedBlock:
+        """Validate a block's transactions, write the block to the ledger, and return it with their statuses."""
         codes = self._validator.validate(block)
         if self.before_commit is not None:
             self.before_commit()

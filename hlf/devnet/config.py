@@ -222,22 +222,26 @@ class DevnetConfig:
 
 
 def resolve_server(server: ChaincodeServer) -> ChaincodeServer:
-    """Return a chaincode server's settings, with the special address ``inside`` resolved to an in-process chaincode.
+    """Return the settings for reaching a chaincode, converting the special address ``inside`` to in-process settings.
 
-    The address ``inside`` or ``inside:module:name`` means that the chaincode runs in devnet's process, created by the
-    default or the named Python factory. Other settings are returned unchanged. Use this only for devnet's
-    configuration, never for installed packages.
+    The address ``inside`` or ``inside:module:name`` means that the chaincode runs in devnet's own process, created by
+    the default Python factory function or by the named one. Settings with any other address are returned unchanged. Use
+    this only for devnet's configuration file, never for installed packages, because the address names code to import.
     """
     inside = _INSIDE.fullmatch(server.address)
     return ChaincodeServer.in_process(inside[1] or _DEFAULT_INSIDE_FACTORY, server.package_id) if inside else server
 
 
 def _field_as_string(field: Field) -> str:
+    """Return a field of devnet's configuration as a string, or raise an error if it has another type."""
     return field.string("(?s).*", "a text")
 
 
 def _parse_ports_and_strings(fields: Mapping[str, Field]) -> dict[str, Any]:
-    """Convert fields of devnet's configuration to a dict: a port number if the name ends in `port`, else a string."""
+    """Return fields of devnet's configuration file as plain Python values, by field name.
+
+    A field whose name ends in `port` must be a TCP port number, and every other field must be a string.
+    """
     return {
         name: value.integer(0, _MAX_PORT) if name.endswith("port") else _field_as_string(value)
         for name, value in fields.items()
@@ -250,6 +254,7 @@ def _optional_field(fields: Mapping[str, Field], name: str) -> Field | None:
 
 
 def _parse_chaincode_config(field: Field) -> ChaincodeConfig:
+    """Parse one chaincode's entry in devnet's configuration file into its definition and its servers by MSP ID."""
     fields = field.mapping(("name",), ("addresses", "id", "version", "sequence", "endorsement", "init_required"))
     package_id = _optional_field(fields, "id")
     endorsement = _optional_field(fields, "endorsement")
@@ -282,6 +287,7 @@ def _parse_chaincode_server(msp_id: str, field: Field, package_id: str | None) -
 
 
 def _chaincode_config_to_json(config: ChaincodeConfig) -> dict[str, Any]:
+    """Return one chaincode's settings as the JSON object that devnet's configuration file holds for it."""
     ids = {server.package_id for server in config.servers.values()}
     addresses = {}
     for msp_id, server in config.servers.items():

@@ -38,10 +38,10 @@ class Definitions:
         return self._current[name]
 
     def at(self, name: str, sequence: int) -> ChaincodeDefinition:
-        """Return the chaincode's definition that has this sequence number, which a transaction simulation has read.
+        """Return a chaincode's definition with this sequence number, which the caller has read from the ledger.
 
         Raises:
-            ChaincodeError: The definition has changed since the simulation read its sequence number.
+            ChaincodeError: The chaincode was upgraded since that number was read, and the old definition is not cached.
         """
         definition = self._known.get((name, sequence)) or self._latest_committed_definition(name)
         if definition is None or definition.sequence != sequence:
@@ -61,7 +61,7 @@ class Definitions:
             return self._read_cached_definition(get_state, name, sequence) if sequence else None
 
     def _read_cached_definition(self, get_state: GetState, name: str, sequence: int) -> ChaincodeDefinition | None:
-        """Return a chaincode's definition from the cache by sequence number, or else read and cache it."""
+        """Return a chaincode's definition with this sequence number from the cache, or else via `get_state`."""
         definition = self._known.get((name, sequence))
         if definition is None:
             definition = read_definition(get_state, name)

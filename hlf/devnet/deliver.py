@@ -256,11 +256,13 @@ def _check_timestamp(request: UnpackedEnvelope) -> None:
 
 
 def _refuse_expired_certificate(identity: Identity) -> None:
+    """Refuse a request for blocks with status FORBIDDEN if the client's certificate has expired."""
     if identity.certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
         raise _Refused(common_pb2.FORBIDDEN, "deliver client identity expired")
 
 
 def _is_config_block(block: common_pb2.Block) -> bool:
+    """Return whether a block holds a channel configuration. A malformed or empty block gives False."""
     try:
         return bool(unpack_envelope(block.data.data[0]).channel_header.type == common_pb2.CONFIG)
     except (MalformedMessage, IndexError):

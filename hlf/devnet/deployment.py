@@ -60,10 +60,10 @@ class Deployment:
         self._ledger = ledger
 
     def endorsement_info(self, channel_id: str, name: str, simulator: TxSimulator | None) -> EndorsementInfo:
-        """Return a chaincode's version, whether it needs initialising, and the server that runs it for this peer.
+        """Return what a peer needs to run a chaincode: its version, its `init_required` flag and its server.
 
-        The definition's sequence number is added to the transaction's read set, so that the transaction becomes invalid
-        if the chaincode is upgraded before the transaction is committed.
+        The sequence number of the chaincode's definition is added to the transaction's read set, so that the
+        transaction becomes invalid if the chaincode is upgraded before the transaction is committed.
 
         Raises:
             ChaincodeError: The chaincode is not defined, or this peer has not approved and installed it.
@@ -96,7 +96,7 @@ class Deployment:
         return True
 
     def is_configured(self, definition: ChaincodeDefinition, msp_id: str) -> bool:
-        """Return whether devnet's configuration has this chaincode definition, and the organisation's server for it."""
+        """Return whether devnet's configuration gives an organisation a server for this chaincode definition."""
         configured = self.configured.get(definition.name)
         return configured is not None and configured.definition == definition and msp_id in configured.servers
 
@@ -133,7 +133,10 @@ class Deployment:
 
 
 def private_name(name: str, sequence: int) -> str:
-    """Return `name#sequence`, the name under which an organisation's private data holds its approval of a chaincode."""
+    """Return `name#sequence`, which identifies an organisation's approval of one definition of a chaincode.
+
+    Fabric's `_lifecycle` chaincode stores the approval under this name in the organisation's private data collection.
+    """
     return f"{name}#{sequence}"
 
 

@@ -47,18 +47,18 @@ async def call_endorser(
     simulation: Simulation | None = None,
     evaluate: bool = False,
 ) -> tuple[Response, Simulation | None]:
-    """Send a proposal to one endorser, and return its successful response together with its simulation.
+    """Ask one peer to endorse a proposal, and return its successful response and the result of running the chaincode.
 
     Args:
-        endorser: The endorser to ask.
-        signed: The proposal.
-        local: Whether the endorser is the gateway's own peer. Fabric calls the others over gRPC, which changes its
-            error texts.
-        simulation: Another endorser's simulation to reuse; see `Endorser.process_proposal`.
+        endorser: The peer's endorser.
+        signed: The signed proposal.
+        local: Whether the endorser is the gateway's own peer. This only selects how a refusal is reported: devnet
+            copies Fabric, whose gateway calls all other peers over gRPC and so gets different errors from them.
+        simulation: The result of another endorser's run of the chaincode, to be signed instead of running it again.
         evaluate: Whether only the chaincode's response is needed, without an endorsement.
 
     Raises:
-        EndorserFailed: There is no endorsement.
+        EndorserFailed: The peer refused the proposal or failed, or the chaincode returned an error.
     """
     try:
         response, simulation = await endorser.process_proposal(signed, simulation, evaluate=evaluate)
@@ -133,13 +133,13 @@ class Endorsement:
         """Collect endorsements of the proposal from enough organisations to satisfy the endorsement policies.
 
         Args:
-            chaincode: The chaincode that is called.
+            chaincode: The name of the chaincode that the proposal calls.
             speculate: Whether to ask all endorsers that this chaincode's policy needs at once, to save time. Otherwise,
-                one endorser is asked first, and its response says which chaincodes' policies apply. This is ignored
-                if the gateway is set to run a chaincode only once per proposal.
+                one endorser is asked first, and its response lists the chaincodes whose policies must be satisfied.
+                The flag is ignored with devnet's `once` setting, in which all endorsers sign the first one's result.
 
         Raises:
-            RpcError: There are not enough endorsers, or not enough equal endorsements.
+            RpcError: Too few peers are available, or too few of them endorsed the same result.
         """
         guess = self._minimal_endorser_set((chaincode,))
         first = self._local if self._local in self._endorsers else guess[0] if guess else None
@@ -202,9 +202,9 @@ class Endorsement:
     def _minimal_endorser_set(self, namespaces: tuple[str, ...]) -> tuple[str, ...]:
         """Return a minimal set of organisations that satisfies the endorsement policies, or () if there is none.
 
-        Policies are monotone, so this starts with all organisations and drops each one that is not needed. The order is
-        random, as in Fabric, with two exceptions: the gateway's own organisation is tried after the others, and the
-        organisations that were already asked to endorse are tried last.
+        An extra endorsement never breaks a policy, so this starts with all organisations that have not failed, and
+        drops each one that is not needed. They are considered in random order, as in Fabric, except that it prefers to
+        keep those that were already asked to endorse, and then the gateway's own organisation.
         """
         satisfied = self._policy(namespaces)
         chosen = tuple(each for each in self._endorsers if each not in self._failed)
@@ -225,7 +225,7 @@ class Endorsement:
     async def _endorse(self, msp_id: str) -> Response:
         """Ask one organisation's peer to endorse the proposal, and return its response.
 
-        If the gateway is set to run a chaincode only once per proposal, later peers sign the first peer's result.
+        With devnet's `once` setting, only the first peer runs the chaincode, and later peers sign that peer's result.
         """
         response, simulation = await call_endorser(
             self._endorsers[msp_id], self._signed, local=msp_id == self._local, simulation=self._simulation
@@ -235,16 +235,19 @@ class Endorsement:
         return response
 
     def _record_endorser_failure(self, msp_id: str, message: str) -> None:
+        """Record that an organisation failed to endorse, so that it is not chosen again and the client sees why."""
         self._failed.add(msp_id)
         self._errors.append(error_detail(self._endorsers[msp_id].address, msp_id, message))
 
     def _cancel_pending_requests(self) -> None:
+        """Cancel the endorsement requests that are still running, and discard the record of all requests."""
         for call in self._calls.values():
             if not call.cancel() and not call.cancelled():
                 call.exception()  # retrieve the exception, so that asyncio does not log it
         self._calls.clear()  # a failed call refers to this object, and so would keep the proposal alive
 
     def _insufficient_endorsements_error(self) -> RpcError:
+        """Return the gRPC ABORTED error for too few endorsements, with the failure of each peer as a detail."""
         return RpcError(
             grpc.StatusCode.ABORTED,
             "failed to collect enough transaction endorsements, see attached details for more info",

@@ -108,18 +108,19 @@ class Endorser:
     async def process_proposal(
         self, signed: proposal_pb2.SignedProposal, simulation: Simulation | None = None, *, evaluate: bool = False
     ) -> tuple[proposal_response_pb2.ProposalResponse, Simulation | None]:
-        """Check a transaction proposal, run its chaincode, and return the signed response and the simulation.
+        """Check a transaction proposal, run its chaincode, and return the signed response and the `Simulation`.
 
-        A failed simulation gives a response with status 500 and no payload.
+        The `Simulation` is the unsigned result of running the chaincode. If the chaincode cannot be run, it is None,
+        and the response has status 500 and no payload.
 
         Args:
-            signed: The proposal.
-            simulation: Another endorser's simulation, to be reused instead of running the chaincode.
+            signed: The signed proposal.
+            simulation: The result of another endorser's run of the chaincode, to be signed instead of running it again.
             evaluate: Whether only the chaincode's response is needed. No read/write set is built, and nothing is
                 signed.
 
         Raises:
-            ProposalRefused: The proposal or its sender is not acceptable.
+            ProposalRefused: The proposal is malformed or a duplicate, or its signer is invalid or not authorised.
         """
         proposal = self._unpack_or_refuse(signed)
         channel_id = proposal.channel_id
@@ -141,7 +142,11 @@ class Endorser:
     def _build_proposal_response(
         self, channel_id: str, simulation: Simulation
     ) -> proposal_response_pb2.ProposalResponse:
-        """Build the response to a simulated proposal, with an endorsement unless it failed or was only a query."""
+        """Build the `ProposalResponse` from the result of running a proposal's chaincode.
+
+        It carries this peer's endorsement unless the chaincode returned an error, the call was only a query, or the
+        proposal names no channel.
+        """
         response = simulation.response
         if response.status >= 500:
             return proposal_response_pb2.ProposalResponse(response=response, payload=simulation.payload)
@@ -229,14 +234,14 @@ class Endorser:
     async def _simulate(
         self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal, evaluate: bool
     ) -> Simulation:
-        """Run the chaincode that a proposal calls, and return the result of the simulation, not yet signed.
+        """Run the chaincode that a proposal calls, and return its response and the payload to endorse, not yet signed.
 
         The chaincode reads a ledger snapshot, unless the proposal names no channel or calls a system chaincode that
-        needs no snapshot.
+        needs no snapshot. Its writes are recorded, but not applied.
 
         Raises:
             ChaincodeError: There is no such chaincode, or it did not answer.
-            SimulationError: The chaincode attempted an operation that a simulation does not allow.
+            SimulationError: The chaincode attempted an operation that is not allowed during endorsement.
         """
         if proposal.channel_id == "" or proposal.chaincode in _WITHOUT_SIMULATOR:
             return await self._execute_chaincode(proposal, signed, None, evaluate)
@@ -256,7 +261,11 @@ class Endorser:
         simulator: TxSimulator | None,
         evaluate: bool,
     ) -> Simulation:
-        """Execute a proposal's chaincode with a simulator, and return its response and the payload to endorse."""
+        """Run a proposal's chaincode, and return a `Simulation` with its response and the payload to be signed.
+
+        `simulator` records the chaincode's reads and writes. If `evaluate` is set and the chaincode succeeds, no
+        payload is built, because only the response is needed.
+        """
         name = proposal.chaincode
         try:
             info = self._endorsement_info(proposal.channel_id, name, simulator)
@@ -307,6 +316,7 @@ class EndorserService(peer_pb2_grpc.EndorserServicer):  # type: ignore[misc]
 
 
 def _creator_certificate_has_expired(creator: bytes) -> bool:
+    """Return whether the certificate in a serialised identity has expired. A malformed identity gives False."""
     try:
         end = Identity.deserialize(creator).certificate.not_valid_after_utc
     except ValueError:
@@ -320,5 +330,6 @@ def _failed_proposal_response(message: str) -> proposal_response_pb2.ProposalRes
 
 
 def _header_type_name(number: int) -> str:
+    """Return the name of a Fabric header type, such as ENDORSER_TRANSACTION, or its number if it is unknown."""
     types = common_pb2.HeaderType
     return types.Name(number) if number in types.values() else str(number)

@@ -18,7 +18,7 @@ from hlf.protoutil import (
 
 
 def chaincode_events(block: common_pb2.Block) -> Iterator[chaincode_event_pb2.ChaincodeEvent]:
-    """Yield the events of a block's valid transactions, in their order."""
+    """Yield the chaincode events that a block's valid transactions emitted, in the order of the transactions."""
     for envelope, code in _parsable_transactions(block):
         if code == transaction_pb2.VALID and envelope.channel_header.type == common_pb2.ENDORSER_TRANSACTION:
             event = _chaincode_event_of(envelope)
@@ -27,7 +27,7 @@ def chaincode_events(block: common_pb2.Block) -> Iterator[chaincode_event_pb2.Ch
 
 
 def filtered_block(block: common_pb2.Block) -> events_pb2.FilteredBlock:
-    """Return the filtered block, which has only transaction ids, validation codes and event names."""
+    """Convert a block to a `FilteredBlock`, which keeps only transaction IDs, validation codes and event names."""
     filtered = events_pb2.FilteredBlock(number=block.header.number)
     for envelope, code in _parsable_transactions(block):
         header = envelope.channel_header

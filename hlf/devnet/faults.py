@@ -45,7 +45,7 @@ class Faults:
         self._streams: dict[str, set[OpenStream]] = defaultdict(set)
 
     def attach(self, ledger: KVLedger, committer: Committer, orderer: Orderer) -> None:
-        """Give this fault injector the ledger, committer and orderer whose failures it is to simulate."""
+        """Store the channel's ledger, committer and orderer, so that faults can later be injected into them."""
         self._ledger, self._committer, self._orderer = ledger, committer, orderer
 
     def clear(self) -> None:
@@ -144,9 +144,10 @@ class Faults:
                 raise ChaincodeError("this endorsement fails on request")
 
     def alter_endorsement(self, msp_id: str, payload: bytes) -> bytes:
-        """Return a proposal response payload, with a falsified result if `alter_endorsements` has asked for one.
+        """Return an endorser's proposal response payload, with a falsified chaincode result if a test asks for it.
 
-        Each falsified payload counts against the number requested for the organisation. Other payloads are unchanged.
+        A test calls `alter_endorsements` to have an organisation's next few payloads falsified. After that many,
+        payloads are returned unchanged.
         """
         if self._altering[msp_id] <= 0:
             return payload
@@ -178,7 +179,7 @@ class Faults:
         return lag.height if lag is not None else None
 
     async def wait_for_block(self, msp_id: str, height: int) -> None:
-        """Wait for a simulated lag to end, if it has frozen the organisation's peer at fewer than `height` blocks."""
+        """Wait for as long as a test keeps an organisation's peer lagging with fewer than `height` blocks."""
         lag = self._lagging.get(msp_id)
         if lag is not None and lag.height < height:
             await lag.ended.wait()
@@ -220,6 +221,7 @@ def _raise_stream_cut_error() -> NoReturn:
 
 
 def _raise_disk_full_error() -> NoReturn:
+    """Raise the error that SQLite gives when the disk is full, to simulate that failure."""
     raise sqlite3.OperationalError("database or disk is full")
 
 
@@ -233,10 +235,10 @@ class OpenStream:
 
     @contextmanager
     def sending(self) -> Iterator[None]:
-        """Return a context in which to send one message, so that an injected fault does not end the stream meanwhile.
+        """Return a context manager that postpones a simulated connection failure while one message is being sent.
 
-        A call of `cut` takes effect only after the context, because gRPC sends the client no status at all if a call is
-        cancelled while it is sending.
+        If a test ends this stream with `cut` during the context, the stream fails only afterwards. gRPC would send the
+        client no status at all if the call were cancelled in the middle of a message.
 
         Raises:
             RpcError: `cut` was called while the message was being sent.
@@ -261,7 +263,7 @@ class _SharedSnapshot(Snapshot):
         self.__dict__.update(pinned.__dict__)
 
     def close(self) -> None:
-        """Do nothing, because other transaction simulators still use the underlying ledger snapshot."""
+        """Do nothing, because other transaction simulators still use this ledger snapshot of a lagging peer."""
 
 
 class _Lag:
@@ -274,9 +276,9 @@ class _Lag:
         self.ended = asyncio.Event()
 
     def snapshot(self) -> Snapshot:
-        """Return a view of the ledger snapshot at which a peer's simulated lag has frozen it.
+        """Return the old ledger state that a peer serves while a test makes it lag behind the other peers.
 
-        Closing the view leaves the snapshot open, so that several transaction simulators can share the snapshot.
+        Several transaction simulators share the underlying snapshot, so closing the returned object leaves it open.
         """
         return _SharedSnapshot(self._pinned)
 

@@ -144,7 +144,11 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
     async def _evaluate_with_failover(
         self, candidates: Sequence[str], signed: proposal_pb2.SignedProposal
     ) -> proposal_response_pb2.Response:
-        """Try a query on each organisation's peer in turn, until one answers or a failure rules out a retry."""
+        """Run a query on these organisations' peers in turn, and return the first successful chaincode response.
+
+        Raises:
+            RpcError: All peers failed, or one gave an error that is not worth retrying, such as a chaincode error.
+        """
         details = []
         for msp_id in candidates:
             endorser = self._endorsers[msp_id]
@@ -280,10 +284,14 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         return {msp_id: each for msp_id, each in self._endorsers.items() if self._can_run(msp_id, definition)}
 
     def _is_chaincode_defined(self, name: str) -> bool:
+        """Return whether a name is that of a system chaincode, or of one with a committed definition on the channel."""
         return name in SYSTEM_CHAINCODES or self._channel.definitions.current(name) is not None
 
     def _policy(self, chaincodes: Sequence[str]) -> Callable[[tuple[str, ...]], bool]:
-        """Return a test of whether the peers of given organisations satisfy the chaincodes' endorsement policies."""
+        """Return a function that says whether a tuple of MSP IDs satisfies all these chaincodes' endorsement policies.
+
+        The function assumes that the peer of each of those organisations endorses.
+        """
         policies = self._channel.endorsement_policies(chaincodes)
         msps = self._channel.config.msps
 

@@ -207,4 +207,5 @@ def _set_meta_policies(group: configtx_pb2.ConfigGroup, rules: Mapping[str, str]
 
 
 def _serialize_deterministically(message: Message) -> bytes:
+    """Serialise a protobuf message with its map entries in a fixed order, so that equal messages give equal bytes."""
     return message.SerializeToString(deterministic=True)

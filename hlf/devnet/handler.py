@@ -45,7 +45,7 @@ class TransactionContext:
     invocation: asyncio.Task[None] | None = None
 
     def end(self) -> None:
-        """Cancel this invocation's pending chaincode call, and close its iterators."""
+        """Clean up after a transaction: cancel any running call to another chaincode, and close its open queries."""
         if self.invocation is not None:
             self.invocation.cancel()
         for iterator in self.iterators.values():
@@ -168,9 +168,11 @@ class Handler:
             self._send_response_to_chaincode(message, answer.SerializeToString())
 
     def _send_response_to_chaincode(self, request: Message, payload: bytes) -> None:
+        """Answer a chaincode's request with a RESPONSE message that carries this payload."""
         self._send(Message(type=Message.RESPONSE, payload=payload, txid=request.txid, channel_id=request.channel_id))
 
     def _send_error_to_chaincode(self, request: Message, reason: str) -> None:
+        """Answer a chaincode's request with an ERROR message that names the request, the transaction and the reason."""
         text = f"{_type_name(request.type)} failed: transaction ID: {request.txid}: {reason}"
         self._send(Message(type=Message.ERROR, payload=text.encode(), txid=request.txid, channel_id=request.channel_id))
 
@@ -242,7 +244,10 @@ class Handler:
         raise ChaincodeError("ExecuteQuery not supported for leveldb")
 
     def _register_query_iterator(self, iterator: ResultsIterator, context: TransactionContext) -> bytes:
-        """Store a new query's iterator in the transaction's context, and return its first batch of results."""
+        """Start tracking a chaincode's new range or history query, and return its first batch of results, serialised.
+
+        The iterator is stored in the transaction's context under a new ID, with which the chaincode asks for more.
+        """
         self._iterators += 1
         identifier = str(self._iterators)
         context.iterators[identifier] = iterator

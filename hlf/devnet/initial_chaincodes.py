@@ -42,10 +42,12 @@ class ConfiguredChaincode:
 
 
 def configured_chaincodes(config: DevnetConfig) -> dict[str, ConfiguredChaincode]:
-    """Return the definition and servers of each chaincode in devnet's configuration, by name.
+    """Return each chaincode in devnet's configuration file by name, with its lifecycle definition and its servers.
+
+    The servers are the processes that run the chaincode for each organisation, by MSP ID.
 
     Raises:
-        InvalidConfig: An endorsement policy cannot be read.
+        InvalidConfig: An endorsement policy cannot be parsed.
     """
     msp_ids = [each.msp_id for each in config.organizations]
     return {

@@ -1,4 +1,4 @@
-"""Fabric's ``_lifecycle`` chaincode: install, approve, commit, and the queries of each.
+"""Devnet's ``_lifecycle`` system chaincode, which installs chaincodes, and approves, commits and lists definitions.
 
 Approvals are private writes to each organisation's implicit collection. Their hashes are public, which lets any peer
 check who approved a definition. Rules and texts are Fabric's (``core/chaincode/lifecycle``).
@@ -140,6 +140,7 @@ class LifecycleSCC:
         )
 
     def _require_installed_package(self, package_id: str) -> ChaincodePackage:
+        """Return the chaincode package with this ID, or raise `_NotFound` if it is not installed on this peer."""
         package = self._deployment.store.get(package_id)
         if package is None:
             raise _NotFound(f"chaincode install package '{package_id}' not found")

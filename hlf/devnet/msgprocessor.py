@@ -110,7 +110,7 @@ class MessageProcessor:
 
 
 def message_size(envelope: common_pb2.Envelope) -> int:
-    """Return a message's size as Fabric's limits count it, in bytes."""
+    """Return the bytes of an envelope's payload plus signature, the size to which the orderer's batch limits apply."""
     return len(envelope.payload) + len(envelope.signature)
 
 

@@ -230,10 +230,12 @@ class Devnet:
         return {each.config.msp_id: (each.config.host, self._ports[each.config.name]) for each in nodes}
 
     def _admit_new_organisations(self, ledger: KVLedger, nodes: list[_Node], orderer: Organization) -> None:
-        """Commit a configuration block that adds the configured organisations which the channel does not have yet.
+        """Add to the channel each organisation that is in devnet's configuration file but is not yet a member.
+
+        They are added by committing one configuration block.
 
         Raises:
-            InvalidConfig: A member is not configured, or a chaincode's definition differs from its configuration.
+            InvalidConfig: The file omits an existing member, or conflicts with a committed chaincode definition.
         """
         config = _latest_channel_config(ledger)
         known = [each.organization for each in nodes if each.config.msp_id in config.organizations]
@@ -252,7 +254,10 @@ class Devnet:
             _log.info("new on the channel: %s", ", ".join(each.msp_id for each in new))
 
     async def _open_channel(self, ledger: KVLedger, orderer: Organization) -> tuple[SignatureCache, Channel]:
-        """Start the channel's committer and orderer, and return the shared signature cache and the `Channel`."""
+        """Start the channel's committer and orderer, and return (cache of verified signatures, `Channel`).
+
+        The peers that are started later share both objects.
+        """
         config = _latest_channel_config(ledger)
         signatures = SignatureCache(config.msps)
         committer = Committer(ledger, TxValidator(config, ledger, signatures))
@@ -323,7 +328,7 @@ class Devnet:
         self.control_port = control.port
 
     async def _start_authorities(self, storage: Storage, config: ChannelConfig, nodes: list[_Node]) -> list[str]:
-        """Start every organisation's CA; return their addresses."""
+        """Start each organisation's certificate authority server, and return their `host:port` addresses in order."""
         authorities = [self._authority(storage, config, each) for each in nodes]
         servers: list[CAServer] = []
 
@@ -346,9 +351,10 @@ class Devnet:
         return addresses
 
     def _authority(self, storage: Storage, config: ChannelConfig, node: _Node) -> FabricCA:
-        """Set up and return an organisation's Fabric CA, with its bootstrap registrar and existing identities.
+        """Create and return an organisation's Fabric CA, with its first registrar and the organisation's identities.
 
-        The organisation's MSP on the channel receives the CA's revocation list, now and after every revocation.
+        The CA's certificate revocation list is passed to the organisation's MSP now and after every revocation, so that
+        the channel rejects revoked certificates.
         """
         name, organization = node.config.name, node.organization
         registry = storage.registry(name)
@@ -364,6 +370,7 @@ class Devnet:
 
 
 def _latest_channel_config(ledger: KVLedger) -> ChannelConfig:
+    """Return the channel's configuration, parsed from the ledger's newest configuration block."""
     block = ledger.last_config_block()
     assert block is not None  # the genesis block at least
     return ChannelConfig.from_block(block)
@@ -381,6 +388,7 @@ def _check_free(interface: str, port: int, host: str, name: str) -> None:
 
 
 def _port_taken_error(port: int, host: str, name: str) -> PortTaken:
+    """Return the error for a port that is already in use when the server called `name` tries to listen on it."""
     return PortTaken(f"port {port} on {host}, which {name} should listen on, is taken")
 
 

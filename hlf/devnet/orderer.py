@@ -1,4 +1,4 @@
-"""The orderer: takes transactions in, puts them in an order, and signs the blocks.
+"""Devnet's ordering service, which receives transactions, groups them into blocks and signs the blocks.
 
 It is a single process without consensus. By default a block is cut as soon as the committer is idle, so a single
 transaction is not delayed, and blocks grow under load.
@@ -77,7 +77,10 @@ class Orderer:
         """A fault injection hook that reorders the transactions of the next blocks."""
 
     def broadcast(self, envelope: common_pb2.Envelope) -> ab_pb2.BroadcastResponse:
-        """Check a transaction and queue it, without waiting for its block."""
+        """Check a submitted transaction, queue it for ordering, and return a response that accepts or rejects it.
+
+        This does not wait until the transaction is in a block.
+        """
         try:
             self._processor.check(envelope)
             self._enqueue(envelope)

@@ -70,7 +70,7 @@ class ChaincodePackage:
 
 
 def server_of(connection: Mapping[str, object], package_id: str | None) -> ChaincodeServer:
-    """Build a `ChaincodeServer` from the fields of a ``connection.json``.
+    """Return a chaincode server's address and TLS settings, from the parsed `connection.json` of a chaincode package.
 
     Raises:
         InvalidPackage: A required field is missing or is not text.

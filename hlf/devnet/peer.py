@@ -85,9 +85,9 @@ class Peer:
         """Register the peer's Gateway, Endorser and Deliver services with its gRPC server.
 
         Args:
-            server: The organisation's endpoint.
-            peers: Every organisation's peer by MSP id, which the gateway reaches in process.
-            once: Whether the gateway runs a chaincode only once, and has the other endorsers sign that result.
+            server: The gRPC server of this peer's organisation.
+            peers: Every organisation's peer by MSP id. The gateway calls these objects directly, without gRPC.
+            once: Whether only the first endorser of a proposal runs the chaincode, and the others sign its result.
         """
         gateway = GatewayService(
             msp_id=self.msp_id,

@@ -34,7 +34,7 @@ class Storage:
 
     @property
     def ledger(self) -> Path | None:
-        """The path of the ledger's folder, or None if the ledger is kept in memory."""
+        """The path of the folder in which devnet stores the channel's ledger, or None if it is kept in memory."""
         return self.folder / "ledger" if self._persistent else None
 
     def organization(self, name: str, msp_id: str, role: str, client_attributes: Mapping[str, str]) -> Organization:

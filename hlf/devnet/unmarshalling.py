@@ -105,7 +105,7 @@ def _stream_stream(method: Any, parse: Parse) -> Any:
 
 
 def _release(aborted: grpc.aio.AbortError) -> None:
-    """Break the reference cycle of an aborted call, so that its request is freed at once.
+    """Clear the traceback and causes of a gRPC abort exception, so that the aborted request's memory is freed at once.
 
     gRPC stores the exception in the call, and the exception's frames refer to the call and its request. That cycle,
     which can hold many megabytes, would otherwise remain until the garbage collector runs.

@@ -53,18 +53,19 @@ class InMemoryCheckpointer:
         return self._transaction_id
 
     def checkpoint_block(self, block_number: int) -> None:
-        """Record that the whole block was handled."""
+        """Record that an event listener has processed this whole block, so that it resumes at the next block."""
         self._save_position(block_number + 1, None)
 
     def checkpoint_transaction(self, block_number: int, transaction_id: str) -> None:
-        """Record that a block was handled up to and including this transaction."""
+        """Record that an event listener has processed a block up to this transaction, so that it resumes after that."""
         self._save_position(block_number, transaction_id)
 
     def checkpoint_chaincode_event(self, event: ChaincodeEvent) -> None:
-        """Record that everything up to and including this event was handled."""
+        """Record that an event listener has processed this chaincode event, so that it resumes after the event."""
         self.checkpoint_transaction(event.block_number, event.transaction_id)
 
     def _save_position(self, block_number: int, transaction_id: str | None) -> None:
+        """Keep in memory the block at which an event listener resumes, and the last transaction handled in it."""
         self._block_number, self._transaction_id = block_number, transaction_id
 
     def __repr__(self) -> str:
@@ -88,6 +89,7 @@ class FileCheckpointer(InMemoryCheckpointer):
         self._block_number, self._transaction_id = _parse_checkpoint_file(text, self._path)
 
     def _save_position(self, block_number: int, transaction_id: str | None) -> None:
+        """Write the event listener's position to the checkpoint file atomically, and then keep it in memory."""
         # The same two fields as the official clients write, so that one may take over from the other.
         state = {"blockNumber": str(block_number)} | ({"transactionId": transaction_id} if transaction_id else {})
         write_atomically(self._path, json.dumps(state), durable=True)

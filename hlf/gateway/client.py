@@ -116,7 +116,7 @@ def _call_unary_rpc(
 
 
 def from_rpc(error: grpc.RpcError, error_class: type[E], transaction_id: str = "") -> E:
-    """Convert a gRPC error to `error_class`, including the error details from each peer."""
+    """Return a failed gRPC call's error as an instance of `error_class`, with the error details from each peer."""
     code = error.code()
     return error_class(
         f"{code.name}: {error.details()}",
@@ -128,9 +128,10 @@ def from_rpc(error: grpc.RpcError, error_class: type[E], transaction_id: str = "
 
 
 def _timeout_remedy(error_class: type[GatewayError], code: grpc.StatusCode) -> str | None:
-    """Return advice to raise the timeout if a query or endorsement timed out, and otherwise None.
+    """Return advice to increase the timeout if a query or an endorsement timed out, and otherwise None.
 
-    Errors of later steps keep their own remedy, which warns against submitting a second transaction.
+    A timeout in submitting a transaction or in waiting for its commit gives None, so that the error keeps its default
+    advice, which warns against submitting a second transaction.
     """
     step = {EvaluateError: "evaluate", EndorseError: "endorse"}.get(error_class)
     if step is None or code is not grpc.StatusCode.DEADLINE_EXCEEDED:

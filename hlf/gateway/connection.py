@@ -103,11 +103,11 @@ def connect_from_environment(
 
 
 def open_channel(endpoint: Endpoint, *, attempt_ms: int = _ATTEMPT_MS) -> grpc.Channel:
-    """Return a connection to a peer or an orderer, for the caller to close.
+    """Return a gRPC channel to a peer or an orderer, which the caller must close.
 
     Args:
-        endpoint: The server.
-        attempt_ms: Milliseconds for an attempt to connect.
+        endpoint: The server's address and TLS settings.
+        attempt_ms: Milliseconds that gRPC allows for one attempt to connect.
     """
     options: list[tuple[str, int | str]] = [
         *_OPTIONS,
@@ -153,11 +153,15 @@ def _warn_if_expiring(identity: SigningIdentity | Identity) -> None:
 
 
 def _certificate_subject(certificate: x509.Certificate) -> str:
+    """Return a certificate's subject name as RFC 4514 text, such as `CN=user1,OU=client`."""
     return certificate.subject.rfc4514_string()
 
 
 def _client_certificate(environ: Mapping[str, str]) -> tuple[bytes, bytes] | None:
-    """Return the mutual TLS certificate and key that the `CORE_PEER_TLS_*` variables name, or None if it is off."""
+    """Return the client certificate and key for mutual TLS from the files that the `CORE_PEER_TLS_*` variables name.
+
+    The result is None if these environment variables do not enable mutual TLS.
+    """
     names = ("CORE_PEER_TLS_CLIENTCERT_FILE", "CORE_PEER_TLS_CLIENTKEY_FILE")
     required = environ.get("CORE_PEER_TLS_CLIENTAUTHREQUIRED")
     if not (
@@ -179,10 +183,12 @@ def _read_pem_named_by_variable(environ: Mapping[str, str], name: str) -> bytes:
 
 
 def _env_flag_is_true(environ: Mapping[str, str], name: str) -> bool:
+    """Return whether the named environment variable is set to a value that means true, ignoring case."""
     return environ.get(name, "").lower() in _TRUE
 
 
 def _require_env_variable(environ: Mapping[str, str], name: str) -> str:
+    """Return an environment variable's value, or raise `ProfileError` if it is unset or empty."""
     value = environ.get(name)
     if not value:
         raise ProfileError(f"the environment variable {name} is not set", remedy="Source the organisation's env file.")

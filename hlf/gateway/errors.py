@@ -153,7 +153,7 @@ class GatewayError(FabricError):
 
     @property
     def refuses_caller(self) -> bool:
-        """Whether the caller's certificate was refused: another attempt with it would fail in the same way."""
+        """Whether the call failed because the client's certificate was rejected, so that repeating it cannot help."""
         return self.code.startswith("FL-IDENTITY-")
 
     @property
@@ -163,7 +163,10 @@ class GatewayError(FabricError):
 
     @property
     def lacks_local_chaincode(self) -> bool:
-        """Whether a query restricted to the gateway's organisation failed because no peer there has the chaincode."""
+        """Whether a query failed because the chaincode is not available on any peer of the client's own organisation.
+
+        This applies only to queries that other organisations' peers were not allowed to answer.
+        """
         return self.message.startswith(_NOT_LOCAL)
 
 

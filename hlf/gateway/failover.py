@@ -102,6 +102,7 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
             self._switch_to_next_peer(index)
 
     def _switch_to_next_peer(self, index: int) -> None:
+        """Send later calls to the peer after the unavailable one at `index`, unless that has been done already."""
         with self._lock:
             if self._current == index and len(self._channels) > 1:
                 self._current = (index + 1) % len(self._channels)

@@ -16,9 +16,10 @@ _MAX_PARALLEL_QUERIES = 16
 
 
 def is_dismissed(profile: ConnectionProfile, channel: str) -> bool:
-    """Return whether the profile's organisation has been removed from the channel, according to the other members.
+    """Return whether the client's organisation has been removed from the channel, according to the other members.
 
-    One peer of each other organisation is asked. More than half of them must reject the organisation as unknown.
+    One peer of each other organisation in the connection profile is asked for the channel's configuration. The result
+    is True if more than half of them refuse because they do not recognise the client's organisation.
     """
 
     def refuses(peer: Endpoint) -> bool:

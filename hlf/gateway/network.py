@@ -73,7 +73,7 @@ class Network:
         )
 
     def block_events(self, *, start_block: int | None = None, checkpoint: Checkpoint | None = None) -> EventStream[Any]:
-        """Return whole blocks (`common.Block`) as they are committed."""
+        """Return a stream of the channel's full blocks (`common.Block`), which yields each as it is committed."""
         return self._resumable_block_stream(
             self.new_block_events_request, start_block, checkpoint, lambda block: block.header.number
         )
@@ -81,7 +81,10 @@ class Network:
     def filtered_block_events(
         self, *, start_block: int | None = None, checkpoint: Checkpoint | None = None
     ) -> EventStream[Any]:
-        """Return filtered blocks (`protos.FilteredBlock`) as they are committed."""
+        """Return a stream of the channel's blocks as they are committed, each as a `protos.FilteredBlock`.
+
+        A filtered block has only the transactions' IDs, validation codes and event names, without their contents.
+        """
         return self._resumable_block_stream(
             self.new_filtered_block_events_request, start_block, checkpoint, lambda block: block.number
         )

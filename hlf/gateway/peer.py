@@ -1,4 +1,4 @@
-"""Query one specific peer directly, bypassing the gateway, which may route a query to any peer."""
+"""Run a chaincode query directly on one chosen peer, without Fabric's Gateway service, which would choose the peer."""
 
 from __future__ import annotations
 

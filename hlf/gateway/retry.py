@@ -105,7 +105,10 @@ class Backoff:
         self._bound, self._longest = first, longest
 
     def wait(self) -> bool:
-        """Sleep before the next attempt and return True, or return False at once if that would exceed the limit."""
+        """Sleep for an exponentially growing, randomised delay before a retry, and return True.
+
+        If the delay would end after the deadline for retries, return False without sleeping.
+        """
         delay = self._bound * random.uniform(0.5, 1.0)  # noqa: S311 -- jitter, not security
         if self._clock() + delay > self._deadline:
             return False
@@ -133,10 +136,11 @@ class RetryingContract:
         self.height = 0
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
-        """Run a chaincode query on a peer of the gateway's own organisation, and fail rather than ask another's.
+        """Run a chaincode query on a peer of the client's own organisation, and return the function's result.
 
-        There is one exception: if the organisation has not installed the chaincode, other organisations' peers are
-        asked, with one warning. This fallback is never used once one of the organisation's own peers has answered.
+        If that organisation's peers are unavailable, the query fails, because other organisations' answers cannot be
+        verified. Their peers are asked, with one warning, only if the client's organisation has not installed the
+        chaincode and none of its peers has ever answered a query of this object.
         """
         try:
             answer = self._contract.evaluate_locally(name, *args)
@@ -160,7 +164,7 @@ class RetryingContract:
         return answer
 
     def _warn_once_of_unverified_reads(self) -> None:
-        """Log a warning, only once, that other organisations' peers answer queries, which cannot be verified."""
+        """Warn, the first time only, that queries go to other organisations' peers, whose answers are unverifiable."""
         if not self._has_warned:
             self._has_warned = True
             _log.warning(
@@ -218,11 +222,12 @@ def is_transient(error: GatewayError) -> bool:
 
 
 def is_doubtful(error: GatewayError) -> bool:
-    """Return whether a failed gateway call certainly changed nothing, but it is unclear whether a retry can succeed.
+    """Return whether a failed gateway call changed nothing on the ledger, but might or might not succeed if repeated.
 
-    This applies to errors that are neither transient nor final. An error is final if the chaincode itself rejected the
-    call, or the gateway's gRPC status says that the request was at fault. A transaction that was committed as invalid
-    is doubtful only after an endorsement policy failure, because the channel's membership may have just changed.
+    This is true of a failed query or endorsement whose error is neither known to be temporary (`is_transient`) nor
+    known to be permanent, as when the chaincode rejected the call or the request was invalid. It is also true of a
+    transaction that was committed as invalid for failing its endorsement policy, because the channel's membership may
+    have just changed.
     """
     if isinstance(error, CommitError):
         return error.status.name == _POLICY_FAILURE
@@ -245,7 +250,11 @@ def is_outage(error: GatewayError) -> bool:
 
 
 def _is_final(error: GatewayError) -> bool:
-    """Return whether a gateway error rules out repeating the call, as when the chaincode has rejected it."""
+    """Return whether a failed gateway call must not simply be repeated.
+
+    This is so if the chaincode rejected the call, if the client's identity, configuration or request is at fault, or
+    if the error came from a step other than a query or an endorsement.
+    """
     if not isinstance(error, EndorseError | EvaluateError) or error.refuses_caller or error.misconfigured:
         return True
     if DISAGREEMENT in error.message or any(text in error.message for text in _TRANSIENT_MESSAGES):

@@ -61,7 +61,7 @@ class ChannelRoots:
         self._configs = {msp_id: config for msp_id, config in by_organisation.items() if config is not None}
 
     def _first_channel_config(self, peers: tuple[Endpoint, ...]) -> ChannelConfig | None:
-        """Return the channel configuration from the first of these peers that supplies one, or None."""
+        """Ask these peers in turn for the channel's configuration, and return the first valid answer, or None."""
         for peer in peers:
             try:
                 answer = query_peer(

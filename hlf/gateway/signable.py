@@ -57,7 +57,7 @@ class Signable(ABC):
 
     @abstractmethod
     def _bytes_to_sign(self) -> bytes:
-        """Return the part of the request that its signature covers."""
+        """Return the serialised part of this gateway request that the client's signature must cover."""
         ...
 
     @abstractmethod
@@ -66,7 +66,9 @@ class Signable(ABC):
         ...
 
     @abstractmethod
-    def _attach_signature(self, signature: bytes) -> None: ...
+    def _attach_signature(self, signature: bytes) -> None:
+        """Store the client's signature in this gateway request."""
+        ...
 
     def get_digest(self) -> bytes:
         """Return the SHA-256 digest that has to be signed."""
@@ -78,5 +80,6 @@ class Signable(ABC):
         return self
 
     def _sign_if_unsigned(self) -> None:
+        """Sign the request with the client's signer, unless it already has a signature."""
         if not self._attached_signature():
             self._attach_signature(self._signer.sign_digest(self.get_digest()))

@@ -65,7 +65,11 @@ def prepare_batch(
 
 
 def private_updates(rwset: TxRWSet, data: bytes, height: Height) -> Iterator[tuple[str, str, bytes, Update]]:
-    """Yield the private writes in `data` whose hashes match those in the transaction's read/write set."""
+    """Yield (namespace, collection, key, update) for each of a transaction's writes to private data collections.
+
+    `data` holds the plaintext writes as a serialised `TxPvtReadWriteSet`. A collection's writes are skipped unless
+    their hash matches the one in the transaction's public read/write set. `height` becomes their version.
+    """
     private = parse_private(data)
     for part in rwset.namespaces:
         for collection in part.collections:

@@ -22,9 +22,10 @@ def commit_hash(flags: bytes, updates: UpdateBatch, previous: bytes) -> bytes:
 
 
 def update_bytes(updates: UpdateBatch) -> bytes:
-    """Encode a block's state updates as Fabric's ``Updates`` protobuf message, which has no published bindings.
+    """Encode a block's state updates as Fabric's ``Updates`` protobuf message, which goes into the commit hash.
 
-    A namespace's or collection's name is encoded only in its first update.
+    The message is encoded by hand, because Fabric publishes no generated code for it. The updates are sorted, and only
+    the first of each namespace or collection carries its name.
     """
     encoded = bytearray()
     last: tuple[str, str] = ("", "")

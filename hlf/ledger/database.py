@@ -150,6 +150,7 @@ class Database:
             shutil.rmtree(self._directory, ignore_errors=True)
 
     def _open_sqlite_connection(self) -> sqlite3.Connection:
+        """Open a new connection to the ledger's SQLite database, which syncs to disk unless the ledger is in memory."""
         # Connections move between threads, but the pool and the write lock ensure one thread at a time.
         connection = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False, timeout=30)
         try:

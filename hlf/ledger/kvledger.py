@@ -96,7 +96,10 @@ class KVLedger:
         return ledger
 
     def _check_and_mark_open(self) -> None:
-        """Check that the stored ledger is this channel's, verify its chain after a crash, and mark it as open."""
+        """Check that the stored ledger belongs to this channel, and record in its database that it is now in use.
+
+        If the ledger was not closed properly last time, as after a crash, its chain of block hashes is verified too.
+        """
         stored = self._database.get_meta("channel")
         if stored is None:
             self._database.set_meta("channel", self.channel_id)
@@ -142,11 +145,13 @@ class KVLedger:
         return common_pb2.Block.FromString(data) if data is not None else None
 
     def block_by_hash(self, header_hash: bytes) -> common_pb2.Block | None:
+        """Return the block with this header hash, or None if there is none."""
         with self._database.reader() as connection:
             number = BlockStore(connection).number_of(header_hash)
         return self.block(number) if number is not None else None
 
     def block_by_tx_id(self, tx_id: str) -> common_pb2.Block | None:
+        """Return the block that contains the transaction with this ID, or None if there is none."""
         status = self.tx_status(tx_id)
         return self.block(status.block) if status is not None else None
 
@@ -160,11 +165,15 @@ class KVLedger:
         return self.block(self.last_config())
 
     def tx_status(self, tx_id: str) -> TxStatus | None:
-        """Return the status of the first transaction with that id, or None if there is none."""
+        """Return the position and validation code of the transaction with this ID, or None if the ledger lacks it.
+
+        If the ID was submitted more than once, its first occurrence counts.
+        """
         with self._database.reader() as connection:
             return BlockStore(connection).status(tx_id)
 
     def tx_exists(self, tx_id: str) -> bool:
+        """Return whether the ledger has a transaction with this ID, whether valid or invalid."""
         return self.tx_status(tx_id) is not None
 
     def transaction(self, tx_id: str) -> transaction_pb2.ProcessedTransaction | None:
@@ -193,8 +202,8 @@ class KVLedger:
         """Check a block for MVCC conflicts, then commit it with its state, history and index updates.
 
         Args:
-            block: The next block; receives its flags and commit hash.
-            codes: Each transaction's code from the transaction validator.
+            block: The next block. The final validation codes and the commit hash are written into its metadata.
+            codes: Each transaction's validation code after the checks of its format, signatures and endorsements.
 
         Raises:
             InvalidBlock: The block does not follow the ledger's last block.
@@ -219,7 +228,7 @@ class KVLedger:
         return CommittedBlock(block, data, batch.statuses)
 
     def verify_chain(self) -> None:
-        """Check every block against its own hashes and the block before.
+        """Verify the ledger's hash chain: each block's data hash, its header hash, and its link to the previous block.
 
         Raises:
             LedgerCorrupt: A block is missing or has been modified.

@@ -50,7 +50,10 @@ def validate_reads(namespace: str, reads: Iterable[kv_rwset_pb2.KVRead], state: 
 def validate_range_queries(
     namespace: str, queries: Iterable[kv_rwset_pb2.RangeQueryInfo], state: StateDB, updates: UpdateBatch
 ) -> bool:
-    """Return whether every range still holds the same keys with the same versions, with no phantom reads."""
+    """Return whether repeating a transaction's range queries gives the same keys and versions: Fabric's phantom check.
+
+    The queries run on the world state together with `updates`, the writes of earlier transactions in the same block.
+    """
     return all(_validate_range_query(namespace, query, state, updates) for query in queries)
 
 

@@ -40,7 +40,7 @@ class MerkleSummary:
 
     @property
     def level(self) -> int:
-        """The number of the tree's top level. The leaves are level 1."""
+        """The height of the Merkle tree of a range query's results, counting the leaves as level 1."""
         return self._max_level
 
     @property
@@ -76,7 +76,11 @@ class MerkleSummary:
             self._levels[self._max_level] = [combined]
 
     def to_proto(self) -> kv_rwset_pb2.QueryReadsMerkleSummary:
-        """Return the tree's degree, top level and top hashes as a `QueryReadsMerkleSummary` message."""
+        """Return the Merkle tree of a range query's results as the message that goes into a read/write set.
+
+        The `QueryReadsMerkleSummary` holds the maximum number of children per node, the number of the tree's top level,
+        and the hashes on that level.
+        """
         return kv_rwset_pb2.QueryReadsMerkleSummary(
             max_degree=self._max_degree, max_level=self._max_level, max_level_hashes=self.hashes
         )
@@ -97,7 +101,11 @@ class RangeQueryResults:
             self._hash_pending()
 
     def done(self) -> tuple[list[kv_rwset_pb2.KVRead], kv_rwset_pb2.QueryReadsMerkleSummary | None]:
-        """Return (reads, None) for a range query with few results, or ([], Merkle summary) for one with many."""
+        """Finish recording a range query, and return what the read set stores about it to detect phantom reads.
+
+        This is (the keys and versions read, None) if there were few results, or ([], a Merkle summary of them) if there
+        were many.
+        """
         if self.merkle.is_empty:
             return self._pending, None
         if self._pending:
@@ -113,4 +121,5 @@ class RangeQueryResults:
 
 
 def _sha256_of_concatenation(hashes: list[bytes]) -> bytes:
+    """Return the SHA-256 of these hashes joined together, which is their parent node in a Merkle tree."""
     return hashlib.sha256(b"".join(hashes)).digest()

@@ -43,7 +43,7 @@ def _order_preserving_varint(number: int) -> bytes:
 
 
 def version_of(read: kv_rwset_pb2.KVRead | kv_rwset_pb2.KVReadHash) -> Height | None:
-    """Return the version that a KVRead or KVReadHash names; None if the key was absent."""
+    """Return the version (block and transaction number) at which a key was read, or None if the key did not exist."""
     return Height(read.version.block_num, read.version.tx_num) if read.HasField("version") else None
 
 
@@ -124,6 +124,7 @@ class RWSetBuilder:
         self._namespaces: dict[str, _Namespace] = {}
 
     def _get_or_create_namespace(self, name: str) -> _Namespace:
+        """Return the reads and writes recorded for one chaincode's namespace, creating an empty entry if necessary."""
         return self._namespaces.setdefault(name, _Namespace())
 
     def add_read(self, namespace: str, key: str, version: Height | None) -> None:
@@ -253,6 +254,7 @@ class TxRWSet:
 
 
 def _parse_namespace_rwset(message: rwset_pb2.NsReadWriteSet) -> NsRWSet:
+    """Decode one chaincode's part of a read/write set: its public reads and writes, and its hashed private ones."""
     return NsRWSet(
         message.namespace,
         kv_rwset_pb2.KVRWSet.FromString(message.rwset),

@@ -91,7 +91,7 @@ class TxSimulator:
     def get_state_by_range_with_pagination(
         self, namespace: str, start: str, end: str, page_size: int, bookmark: str
     ) -> ResultsIterator:
-        """Query one page of a key range; ``bookmark`` is where the previous page ended.
+        """Return an iterator over one page of a key range, from `bookmark` (the page's first key) or else from `start`.
 
         Raises:
             SimulationError: The transaction has already written a key, which rules out paginated queries.
@@ -186,6 +186,7 @@ class TxSimulator:
         return entry
 
     def _raise_if_closed(self) -> None:
+        """Raise `SimulationError` if this transaction simulator has been closed."""
         if self._closed:
             raise SimulationError("this instance should not be used after calling Done()")
 
@@ -293,7 +294,10 @@ class ResultsIterator:
         self._pending = []
 
     def _buffer_next_batch(self) -> bool:
-        """Read query results until the buffer exceeds one batch or none are left, and return whether more remain."""
+        """Read the next batch of a query's results into the buffer, and return whether more will follow that batch.
+
+        One result beyond the batch size is read, to find that out. A paginated query buffers its whole page at once.
+        """
         while self._count < self._limit:
             result = next(self._results, None)
             if result is None:

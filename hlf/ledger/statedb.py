@@ -57,7 +57,10 @@ class UpdateBatch:
         return self._updates.get((namespace, collection), {}).get(key)
 
     def put_policy(self, namespace: str, collection: str, key: bytes, policy: bytes | None) -> None:
-        """Set a key-level endorsement policy, or remove it with None. The commit hash does not cover policies."""
+        """Record a pending change to a key's key-level endorsement policy. None removes the policy.
+
+        Unlike writes of values, these changes are not included in the block's commit hash.
+        """
         self.policies[namespace, collection, key] = policy
 
     def range(self, namespace: str, start: bytes, end: bytes) -> Iterator[tuple[bytes, Update]]:

@@ -38,7 +38,7 @@ class Field:
         return self._error_class(self.remark(sentence))
 
     def remark(self, sentence: str) -> str:
-        """Return `sentence` prefixed with this field's file, line and path."""
+        """Return a message for the user: `sentence`, prefixed with this field's file, line and dotted path."""
         mark = self._node.start_mark  # nodes from JSON have no mark
         source = f"{self._source}, line {mark.line + 1}" if mark else self._source
         return ": ".join(part for part in (source, self.path, sentence) if part)
@@ -110,7 +110,7 @@ class Field:
         return self._is_scalar_of_type("null")
 
     def is_text(self, text: str) -> bool:
-        """Return whether the node is a scalar with exactly this text."""
+        """Return whether the YAML value is a scalar, such as a string or number, written as exactly this text."""
         return isinstance(self._node, yaml.ScalarNode) and self._node.value == text
 
     @property
@@ -124,7 +124,10 @@ class Field:
         return isinstance(self._node, yaml.MappingNode)
 
     def named(self, pattern: str, meaning: str) -> Iterator[tuple[str, Field]]:
-        """Yield the (key, value) pairs of a mapping whose keys the user chooses. Each key must match `pattern`."""
+        """Yield the (key, value) pairs of a YAML mapping whose keys are freely chosen names, rejecting repeated keys.
+
+        A key that does not match the regular expression `pattern` raises an error that says `meaning` is expected.
+        """
         if not isinstance(self._node, yaml.MappingNode):
             raise self.error("expected names with values")
         names: set[str] = set()
@@ -190,6 +193,7 @@ class Field:
         return Field(node, path, self._source, self._error_class)
 
     def _is_scalar_of_type(self, *kinds: str) -> bool:
+        """Return whether the value is a scalar of one of these YAML types, such as "str" or "int"."""
         return isinstance(self._node, yaml.ScalarNode) and self._node.tag in {
             f"tag:yaml.org,2002:{kind}" for kind in kinds
         }
@@ -208,7 +212,7 @@ def load(path: Path, error_class: type[Exception]) -> Field:
     """Read a YAML file, and return its root as a `Field` whose errors name the file and line.
 
     Raises:
-        Exception: As `error_class`: the file cannot be read, is not YAML or is empty.
+        Exception: An instance of `error_class`, if the file cannot be read, is not YAML or is empty.
     """
     try:
         text = read_text(path)
@@ -220,10 +224,10 @@ def load(path: Path, error_class: type[Exception]) -> Field:
 
 
 def loads(text: str, path: str, error_class: type[Exception]) -> Field:
-    """Parse one YAML document. Error messages name `path` as its source.
+    """Parse one YAML document, and return its root as a `Field` whose errors name `path` as the source file.
 
     Raises:
-        Exception: As `error_class`: the text is not YAML or is empty.
+        Exception: An instance of `error_class`, if the text is not YAML or is empty.
     """
     try:
         node = yaml.compose(text, Loader=yaml.SafeLoader)
@@ -243,7 +247,7 @@ def load_json(path: Path, error_class: type[Exception]) -> Field:
     """Read a JSON file, and return its root as a `Field` whose errors name the file and the field's path.
 
     Raises:
-        Exception: As `error_class`: the file cannot be read or is not JSON.
+        Exception: An instance of `error_class`, if the file cannot be read or is not JSON.
     """
     try:
         text = read_text(path)
@@ -253,12 +257,12 @@ def load_json(path: Path, error_class: type[Exception]) -> Field:
 
 
 def loads_json(text: str, path: str, error_class: type[Exception]) -> Field:
-    """Parse JSON text into a `Field` for strict validation. Its errors have no line numbers.
+    """Parse JSON text, and return its root as a `Field`, whose methods check the types of the values in it.
 
-    The YAML parser cannot be used, because JSON may contain tabs.
+    Errors name `path` as the source, but no line. The YAML parser cannot be used, because JSON may contain tabs.
 
     Raises:
-        Exception: As `error_class`: the text is not JSON.
+        Exception: An instance of `error_class`, if the text is not JSON.
     """
     try:
         value = json.loads(

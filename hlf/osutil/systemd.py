@@ -73,13 +73,14 @@ def unit_name(prefix: str, folder: Path) -> str:
 def _escape_setting_value(value: str, end: str) -> str:
     """Return text escaped for use as the value of a setting in a systemd unit file.
 
-    Each `%` is doubled. If the text ends in a backslash or white space, the harmless character `end` is appended.
-    Otherwise systemd would join the next line to the value, or drop the white space.
+    Each `%` is doubled. systemd joins the next line to a value that ends in a backslash, and drops trailing white
+    space. To prevent both, such a value gets the suffix `end`, which the caller chooses to keep its meaning.
     """
     return value.replace("%", "%%") + (end if value.endswith(("\\", " ", "\t")) else "")
 
 
 def _file_owner_name(path: Path) -> str:
+    """Return the name of the user who owns a file, or the numeric user ID as text if the name is unknown."""
     number = path.stat().st_uid
     try:
         return pwd.getpwuid(number).pw_name

@@ -55,7 +55,10 @@ def read_pem(path: Path) -> bytes:
 
 
 def as_pem(content: bytes) -> bytes:
-    """Return PEM as ASCII without a byte order mark. Content that has no mark is returned unchanged."""
+    """Convert a PEM file's bytes to plain ASCII if an editor has saved them with a byte order mark, as in UTF-16.
+
+    Bytes that have no such mark, or cannot be converted, are returned unchanged.
+    """
     if not content.startswith(tuple(mark for mark, _ in _BYTE_ORDER_MARKS)):
         return content
     try:

@@ -18,7 +18,10 @@ _SHUTDOWN_GRACE_S = 1
 
 
 def configuration(app: ASGIApp, **options: Any) -> uvicorn.Config:
-    """Return the uvicorn configuration for an app. `options`, such as a TLS certificate, override the defaults."""
+    """Return the uvicorn configuration for an ASGI app: timeouts for slow clients, no access log, no WebSockets.
+
+    `options` are further arguments of `uvicorn.Config`, such as a TLS certificate, and override these defaults.
+    """
     common: dict[str, Any] = {
         "http": _TimeoutProtocol,
         "ws": "none",
@@ -39,7 +42,10 @@ class _TimeoutProtocol(H11Protocol):
     """
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        """Start the periodic check for a stalled client, and evict a waiting connection if the server is full."""
+        """Set up a new HTTP connection, and start checking periodically whether its client has stalled.
+
+        If the server has reached its connection limit, another connection that is waiting for its client is aborted.
+        """
         super().connection_made(transport)
         self._received = 0
         self._seen: tuple[object, bool] = (None, True)
@@ -82,7 +88,10 @@ class _TimeoutProtocol(H11Protocol):
             oldest.transport.abort()
 
     def _check_progress(self) -> None:
-        """Abort the connection if its client has made too little progress since the last check."""
+        """Abort an HTTP connection whose client has stalled, or else schedule the next check.
+
+        A client has stalled if, for a whole interval between checks, it was idle or sent a request body too slowly.
+        """
         silent = self._is_idle
         unfinished = silent or self.cycle.more_body
         slow = silent or (self._received < _CHECK_INTERVAL_S * _MIN_BYTES_PER_S and not self.flow.read_paused)

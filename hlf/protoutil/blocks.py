@@ -1,4 +1,4 @@
-"""Build, hash and sign Fabric blocks, and read their five metadata slots."""
+"""Build, hash and sign Fabric blocks, and read their metadata, such as the orderer's signature."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def block_header_bytes(header: common_pb2.BlockHeader) -> bytes:
 
 
 def block_header_hash(header: common_pb2.BlockHeader) -> bytes:
-    """Return the block's hash, which the next block names as its previous one."""
+    """Return the SHA-256 of a block's DER-encoded header, which the next block stores as its `previous_hash`."""
     return hashlib.sha256(block_header_bytes(header)).digest()
 
 
@@ -77,10 +77,10 @@ def sign_block(block: common_pb2.Block, signer: Signer, last_config: int) -> Non
 
 
 def last_config_index(block: common_pb2.Block) -> int:
-    """Return the number of the latest configuration block, as recorded in a block's signed metadata.
+    """Return the number of the channel's latest configuration block, as the orderer recorded it in a block's metadata.
 
     Raises:
-        MalformedMessage: The signature slot is missing or malformed.
+        MalformedMessage: The `SIGNATURES` entry of the block's metadata, which holds the number, is missing or invalid.
     """
     value = block_metadata(block, SIGNATURES).value
     index: int = unmarshal(common_pb2.OrdererBlockMetadata, value).last_config.index

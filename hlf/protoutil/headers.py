@@ -64,7 +64,7 @@ def channel_header(
 
 
 def signature_header(creator: bytes, nonce: bytes | None = None) -> common_pb2.SignatureHeader:
-    """Return a signature header with a fresh nonce unless one is given."""
+    """Return a Fabric `SignatureHeader` with the signer's serialised identity and a nonce, by default a random one."""
     return common_pb2.SignatureHeader(creator=creator, nonce=create_nonce() if nonce is None else nonce)
 
 

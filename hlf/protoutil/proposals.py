@@ -70,7 +70,7 @@ def create_chaincode_proposal(
 
 
 def sign_proposal(proposal: proposal_pb2.Proposal, signer: Signer) -> proposal_pb2.SignedProposal:
-    """Return the proposal's bytes with the signature over exactly them."""
+    """Serialise and sign a transaction proposal, and return a `SignedProposal` with those bytes and the signature."""
     data = proposal.SerializeToString()
     return proposal_pb2.SignedProposal(proposal_bytes=data, signature=signer.sign(data))
 
@@ -96,7 +96,10 @@ def proposal_hash(channel_header_bytes: bytes, signature_header_bytes: bytes, pa
 
 
 def transaction_proposal_hash(channel_header_bytes: bytes, signature_header_bytes: bytes, payload: bytes) -> bytes:
-    """Return the proposal hash as a committer computes it, over the transaction's unmodified payload bytes."""
+    """Return the SHA-256 of a transaction's two headers and proposal payload, which must match the endorsed hash.
+
+    Like a committing peer, and unlike `proposal_hash`, this hashes the payload without removing transient data.
+    """
     return hashlib.sha256(channel_header_bytes + signature_header_bytes + payload).digest()
 
 
@@ -138,11 +141,13 @@ class UnpackedProposal:
 
     @property
     def channel_id(self) -> str:
+        """The name of the channel that the proposal is for, or "" if it names none."""
         channel_id: str = self.channel_header.channel_id
         return channel_id
 
     @property
     def tx_id(self) -> str:
+        """The ID of the transaction, as the proposal's channel header states it."""
         tx_id: str = self.channel_header.tx_id
         return tx_id
 

@@ -25,12 +25,12 @@ class EndorsementMismatch(ValueError):  # noqa: N818 -- Fabric's own words for i
 def create_tx(
     proposal: proposal_pb2.Proposal, responses: Sequence[proposal_response_pb2.ProposalResponse]
 ) -> common_pb2.Envelope:
-    """Assemble the unsigned transaction of a proposal and its endorsements.
+    """Return the unsigned transaction envelope that combines a proposal with the endorsers' responses to it.
 
     The proposal's header bytes are reused unchanged: endorsers hashed them, and re-encoding could alter them.
 
     Raises:
-        EndorsementMismatch: A response failed, payloads differ, or nobody endorsed.
+        EndorsementMismatch: A response reports a failure, the responses' payloads differ, or none has an endorsement.
         MalformedMessage: The proposal cannot be parsed.
     """
     header = unmarshal(common_pb2.Header, proposal.header)
@@ -62,7 +62,7 @@ def create_tx(
 
 
 def sign_envelope(envelope: common_pb2.Envelope, signer: Signer) -> common_pb2.Envelope:
-    """Return the envelope with the signature over its payload bytes."""
+    """Return a copy of a Fabric envelope with the signer's signature of its payload."""
     return common_pb2.Envelope(payload=envelope.payload, signature=signer.sign(envelope.payload))
 
 

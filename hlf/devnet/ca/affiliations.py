@@ -37,7 +37,10 @@ def get_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def add_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Add an affiliation. With ``force``, also add its missing ancestors."""
+    """Handle `POST /affiliations`: add an affiliation, a dotted department name such as `org1.lab`, to the CA.
+
+    Its parent must exist, unless the URL's `force` parameter is true, which also adds any missing ancestors.
+    """
     caller = _authenticate_manager(ca, request)
     request.require_body()
     name = _require_valid_affiliation_name(request.text("name"), ADD_AFFILIATION)
@@ -54,7 +57,10 @@ def add_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def modify_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Rename an affiliation and its descendants. If any of them has identities, ``force`` is required."""
+    """Handle `PUT /affiliations/{name}`: rename a CA affiliation (a department) and its descendants, and return them.
+
+    If any of them has identities, the URL's `force` parameter must be true, and the identities move to the new names.
+    """
     caller = _authenticate_manager(ca, request)
     request.require_body()
     new = _require_valid_affiliation_name(request.text("name"), MODIFY_AFFILIATION)
@@ -83,7 +89,11 @@ def modify_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def remove_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Remove an affiliation. With ``force``, also remove its descendants and identities, and revoke certificates."""
+    """Handle `DELETE /affiliations/{name}`: remove a CA affiliation (a department), and return what was removed.
+
+    If it has descendants or identities, the URL's `force` parameter must be true. They are then removed too, and the
+    identities' certificates are revoked.
+    """
     caller = _authenticate_manager(ca, request)
     if caller.affiliation == request.name:
         raise not_authorized("the caller belongs to the affiliation")
@@ -127,6 +137,10 @@ def _require_registrar(caller: RegisteredIdentity) -> None:
 
 
 def _require_valid_affiliation_name(name: str, code: int) -> str:
+    """Return a CA affiliation's dotted name, such as `org1.lab`, or reject a malformed one with status 400.
+
+    No part of the name may be empty, or start or end with white space. `code` is the response's Fabric CA error code.
+    """
     if not name or any(not part or part != part.strip() for part in name.split(".")):
         raise RequestRefused(400, code, f"'{name}' is not an affiliation")
     return name

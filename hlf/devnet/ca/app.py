@@ -1,4 +1,4 @@
-"""Fabric CA's REST API as an ASGI application: routes, and the envelope around every answer."""
+"""Devnet's Fabric CA REST API as an ASGI application: the routes, and the JSON format common to all responses."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Handler = Callable[[FabricCA, Request], dict[str, Any]]
 
 
 def cainfo(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Return the CA's name, certificate chain and version. No authentication is needed."""
+    """Handle Fabric CA's `/cainfo` endpoint: return the CA's name, certificate chain and version, to any caller."""
     ca.check_name(request)
     return {**ca.info()}
 

@@ -147,7 +147,10 @@ def _check_reserved_attribute(
 
 
 def _check_attribute_allowed(name: str, allowed: Sequence[str]) -> None:
-    """Raise `AttributeRefused` unless an attribute's name is in the registrar's list, where `*` ends a prefix."""
+    """Raise `AttributeRefused` unless a CA registrar may assign the attribute with this name to identities.
+
+    `allowed` lists the names that it may assign. An entry such as `fl.*` allows every name that starts with `fl.`.
+    """
     for pattern in allowed:
         if name == pattern or (pattern.endswith("*") and name.startswith(pattern.rstrip("*"))):
             return

@@ -34,7 +34,7 @@ class CertificateAuthority:
 
     @classmethod
     def create(cls, common_name: str, organization: str) -> CertificateAuthority:
-        """Make a new key and its self-signed certificate, valid for 15 years."""
+        """Create a root CA with a new P-256 key and a self-signed certificate, valid for 15 years."""
         key = ec.generate_private_key(ec.SECP256R1())
         now = datetime.datetime.now(datetime.UTC)
         name = subject_name(common_name, (), organization)
@@ -131,7 +131,7 @@ class CertificateAuthority:
 
 
 def subject_name(common_name: str, units: Sequence[str], organization: str | None = None) -> x509.Name:
-    """Return a subject name: the organisation if given, then the organisational units, then the common name."""
+    """Return an X.509 subject name made of the organisation if given, the organisational units and the common name."""
     attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization)] if organization else []
     attributes += [x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, unit) for unit in units]
     return x509.Name([*attributes, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])

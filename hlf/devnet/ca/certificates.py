@@ -57,7 +57,7 @@ def list_certificates(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def revoke(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Revoke one certificate, or an identity with all of its certificates."""
+    """Handle `POST /revoke`: revoke one certificate, or an identity and all its certificates, and list them."""
     request.require_body()
     caller = ca.authenticate_token(request)
     ca.check_name(request)
@@ -100,7 +100,7 @@ def generate_crl(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def revoke_certificates(ca: FabricCA, id_: str, reason: int) -> list[IssuedCertificate]:
-    """Revoke all valid certificates of an identity; return them."""
+    """Revoke all certificates of an identity that are not yet revoked, with a numeric reason code, and return them."""
     valid = ca.registry.certificates([("id = ?", id_), ("revoked IS ?", None)])
     ca.registry.revoke(valid, reason)
     return valid

@@ -38,7 +38,10 @@ _CURVES = (ec.SECP256R1, ec.SECP384R1)
 
 
 def enroll(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Issue a certificate to a caller with the enrolment secret, as often as the registration allows."""
+    """Handle `POST /enroll`: issue a certificate to a caller that authenticates with its enrolment ID and secret.
+
+    The request is rejected if the identity has already enrolled as many times as its registration allows.
+    """
     ca.check_name(request)
     caller = ca.authenticate_secret(request)
     certificate = _issue_certificate_for_csr(ca, request, caller.identity)
@@ -150,4 +153,5 @@ def _requested_host_names(request: Request, csr: x509.CertificateSigningRequest)
 
 
 def _x509_name_attribute_values(name: x509.Name, oid: x509.ObjectIdentifier) -> list[str]:
+    """Return all values of one attribute, such as the country, in an X.509 subject or issuer name."""
     return [str(attribute.value) for attribute in name.get_attributes_for_oid(oid)]

@@ -81,7 +81,7 @@ class FabricCA:
             self.registry.put_identity(RegisteredIdentity(identity, "client", "", given, max_enrollments=-1), secret)
 
     def adopt(self, identity: Identity) -> None:
-        """Add to the CA's database an identity whose certificate this CA issued outside the REST API.
+        """Register an identity whose certificate devnet created directly with this CA's key, without an enrolment.
 
         The identity gets no enrolment secret. It can still re-enrol with its certificate, and be revoked.
         """
@@ -115,7 +115,7 @@ class FabricCA:
     def crl(self, chosen: Iterable[IssuedCertificate] | None = None) -> x509.CertificateRevocationList:
         """Return a signed revocation list of all revoked certificates, or only of those in `chosen`.
 
-        TLS certificates are left out, because another root issues them.
+        TLS certificates are omitted, because they are issued by the organisation's separate TLS root CA.
         """
         ours = authority_key_hex_of(self.authority)
         if chosen is None:
@@ -144,7 +144,11 @@ class FabricCA:
             raise RequestRefused(404, CA_NOT_FOUND, f"CA '{name}' does not exist")
 
     def authenticate_secret(self, request: Request) -> Caller:
-        """Check enrolment id and secret. After ten wrong secrets in a row, the identity is locked."""
+        """Authenticate a CA request by the enrolment ID and secret in its HTTP Basic header, and return the caller.
+
+        After ten wrong secrets in a row, the identity is locked. An identity that is revoked or has reached its maximum
+        number of enrolments is rejected too.
+        """
         self._require_authorization_header(request)
         id_, secret = _parse_basic_auth(request.authorization)
         self._require_unlocked_identity(id_)
@@ -206,6 +210,7 @@ class FabricCA:
         return identity
 
     def _require_authorization_header(self, request: Request) -> None:
+        """Reject a request to the CA with status 401 if it has no `Authorization` header."""
         if not request.authorization:
             raise RequestRefused(401, NO_AUTHORIZATION, "No authorization header")
 
@@ -225,6 +230,7 @@ def _check_enrollments(identity: RegisteredIdentity) -> None:
 
 
 def _parse_basic_auth(header: str) -> tuple[str, str]:
+    """Return the user name and password from an HTTP Basic `Authorization` header, or raise a 401 error."""
     scheme, _, encoded = header.partition(" ")
     try:
         user, separator, password = base64.b64decode(encoded, validate=True).decode().partition(":")

@@ -38,7 +38,7 @@ def register(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def add_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Register an identity, and return its full description with the secret."""
+    """Handle `POST /identities`: register a new identity with the CA, and return its details and enrolment secret."""
     ca.check_name(request)
     caller = ca.authenticate_token(request).identity
     request.require_body()
@@ -97,7 +97,7 @@ def modify_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def remove_identity(ca: FabricCA, request: Request) -> dict[str, Any]:
-    """Remove an identity and revoke its certificates."""
+    """Handle `DELETE /identities/{name}`: remove that identity from the CA, and revoke its certificates."""
     caller, identity = _caller_and_managed_identity(ca, request)
     if caller.id == identity.id and not request.flag("force"):
         raise RequestRefused(403, REMOVE_IDENTITY, "Need to use 'force' option to delete your own identity")
@@ -121,7 +121,10 @@ def describe(identity: RegisteredIdentity) -> dict[str, Any]:
 
 
 def _caller_and_managed_identity(ca: FabricCA, request: Request) -> tuple[RegisteredIdentity, RegisteredIdentity]:
-    """Return the caller and the identity named in the path, after checking that the caller may manage it."""
+    """Return the authenticated caller of a CA request, and the registered identity that the request's URL names.
+
+    The request is rejected unless the caller is a registrar for that identity's affiliation and type.
+    """
     ca.check_name(request)
     caller = ca.authenticate_token(request).identity
     identity = ca.registry.identity(request.name)

@@ -37,7 +37,7 @@ def may_act_on_type(caller: RegisteredIdentity, kind: str) -> bool:
 
 
 def require_manager_of(caller: RegisteredIdentity, identity: RegisteredIdentity) -> None:
-    """Check that the caller is a registrar for the identity's affiliation and type."""
+    """Reject a CA request with status 403 unless the caller is a registrar for the identity's affiliation and type."""
     require_affiliation(caller, identity.affiliation)
     require_type(caller, identity.type)
 

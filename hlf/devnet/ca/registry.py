@@ -143,10 +143,11 @@ class Registry:
         self._execute_sql(query, values)
 
     def set_state(self, id_: str, state: int) -> None:
-        """Set an identity's state, which is its number of enrolments so far, or `REVOKED`."""
+        """Store how many times a registered identity has enrolled with the CA, or the value `REVOKED` to revoke it."""
         self._execute_sql("UPDATE identities SET state = ? WHERE id = ?", [state, id_])
 
     def remove_identity(self, id_: str) -> None:
+        """Delete the identity with this enrolment ID from the CA's database. This does not revoke its certificates."""
         self._execute_sql("DELETE FROM identities WHERE id = ?", [id_])
 
     def secret_matches(self, id_: str, secret: str) -> bool:
@@ -165,14 +166,17 @@ class Registry:
         return [row[0] for row in self._execute_sql(query, _affiliation_query_parameters(below))]
 
     def has_affiliation(self, name: str) -> bool:
+        """Return whether the CA's database has an affiliation with this dotted name, such as `org1.lab`."""
         return bool(self._execute_sql("SELECT 1 FROM affiliations WHERE name = ?", [name]))
 
     def add_affiliations(self, names: Iterable[str]) -> None:
+        """Add these affiliations, such as `org1.lab`, to the CA's database, skipping those that already exist."""
         with self.transaction():
             for name in names:
                 self._db.execute("INSERT OR IGNORE INTO affiliations VALUES (?)", [name])
 
     def remove_affiliations(self, names: Iterable[str]) -> None:
+        """Delete exactly these affiliations from the CA's database, without their descendants or identities."""
         with self.transaction():
             for name in names:
                 self._db.execute("DELETE FROM affiliations WHERE name = ?", [name])
@@ -230,4 +234,5 @@ def _affiliation_query_parameters(affiliation: str) -> tuple[str, int, str]:
 
 
 def _scrypt_hash_secret(secret: str, salt: bytes) -> bytes:
+    """Return the salted scrypt hash of an enrolment secret, which the CA stores instead of the secret."""
     return hashlib.scrypt(secret.encode(), salt=salt, n=2**13, r=8, p=1)

@@ -37,7 +37,9 @@ class Request:
 
     @cached_property
     def fields(self) -> dict[str, Any]:
-        """The body's JSON object, its keys in lower case because Go's decoder ignores case.
+        """The HTTP request's JSON body as a dict with lower-case keys and without null values. Empty if it has no body.
+
+        The keys are in lower case because Fabric CA, which is written in Go, ignores their case.
 
         Raises:
             RequestRefused: The body is not a JSON object.

@@ -96,7 +96,7 @@ class _Embedded(uvicorn.Server):
         self._ending.set()
 
     async def main_loop(self) -> None:
-        """Run uvicorn's periodic tick once a second until the server is asked to exit."""
+        """Keep the uvicorn server running until it is asked to exit, refreshing its `Date` header once a second."""
         while not await self.on_tick(0):  # updates the Date header, and returns whether to exit
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._ending.wait(), 1.0)

@@ -40,7 +40,9 @@ class OwnData:
         self._examples: Examples | None = None
 
     def count(self, task: dict[str, Any] | None) -> int:
-        """Return the number of examples in the device's data file; 0 for a table while no task says how to read it.
+        """Return the number of examples in the device's data file.
+
+        A CSV table can be read only with a task's column descriptions, so its count is 0 if `task` is None.
 
         Raises:
             DeviceError: The data file cannot be read, or does not fit the task.

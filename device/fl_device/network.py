@@ -95,7 +95,10 @@ def forward(weights: Weights, x: Float64) -> list[Float64]:
 
 
 def backward(weights: Weights, outputs: list[Float64], gradient: Float64) -> list[tuple[Float64, Float64]]:
-    """Backpropagate, and return each layer's input and the per-example gradient of its linear output."""
+    """Backpropagate through the multilayer perceptron, and return a pair of arrays for each dense layer.
+
+    The pair is the layer's input, and the gradient of each example's loss with respect to the layer's pre-activation.
+    """
     layers: list[tuple[Float64, Float64]] = []
     for layer in range(len(weights) - 2, -1, -2):
         before = outputs[layer // 2]

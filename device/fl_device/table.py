@@ -239,7 +239,10 @@ def _split_into_rows(path: Path, text: str, separator: str, limit: int | None = 
 
 
 def _header_positions(row: list[str], columns: list[dict[str, Any]]) -> dict[str, list[tuple[int, Any]]]:
-    """Return, for each column that a header row names, its positions and the units in those headers."""
+    """Find the schema's columns in a table's header row; return {column name: [(cell index, unit in that header)]}.
+
+    A column has several items if more than one header matches it, and is absent if none does.
+    """
     named: dict[str, list[tuple[int, Any]]] = {}
     for position, cell in enumerate(row):
         name = heading(cell)

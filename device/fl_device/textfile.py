@@ -141,7 +141,7 @@ def blanks_to_separator(line: str) -> str:
 
 
 def _first_text(file: BinaryIO) -> bytes:
-    """Return a sample of a file's first text bytes, skipping the runs of zero bytes that a power cut leaves."""
+    """Return a sample from the start of a file, without the runs of zero bytes that a power cut can leave in it."""
     while chunk := file.read(_CHUNK):
         if text := max(_ZERO_RUN.split(chunk), key=len):
             return text[:_SNIFF_BYTES]
@@ -188,9 +188,9 @@ def _guess_non_latin_encoding(text: bytes, known: str) -> str | None:
 
 
 def _common_share(characters: str, page: str) -> float:
-    """Return the fraction of `characters` that count as frequently used in the East Asian encoding `page`.
+    """Return the fraction of `characters` that are among the common characters of an East Asian encoding.
 
-    A high fraction suggests that the text was decoded with the correct encoding.
+    `page` is the encoding's name. A high fraction suggests that the text was decoded with the correct encoding.
     """
     common = re.compile(_DOUBLE_BYTE[page][1], re.DOTALL)
     return sum(bool(common.fullmatch(each.encode(page, "replace"))) for each in characters) / max(1, len(characters))

@@ -78,13 +78,14 @@ class Totals:
     def among(
         self, rows: Rows, count: int, sparse: Mapping[int, Sequence[str]], later: Callable[[], Iterable[Row]] = tuple
     ) -> set[int]:
-        """Return the indices of the rows in a chunk of a table that hold totals instead of records.
+        """Return the indices of the summary rows, such as totals or averages, in one chunk of a table's rows.
 
         Args:
             rows: The chunk. Chunks must be passed in the table's order.
             count: The number of rows in the chunk.
-            sparse: The normalised cells of the chunk's rows in which half of the cells are empty or invalid, by index.
-            later: Returns the table's rows that follow this chunk.
+            sparse: For each row in which at least half of the cells are empty or invalid, its index and the normalised
+                text of its cells.
+            later: Function that returns the table's rows after this chunk.
         """
         totals = self._totals_by_label_alone(rows, count, later)
         totals |= self._totals_among_sparse_rows(rows, count, sparse, totals, later)
@@ -96,11 +97,14 @@ class Totals:
         return {cell for cell in cells if isinstance(cell, str)}
 
     def is_filled(self, cells: Sequence[object]) -> bool:
-        """Return whether no cell is empty."""
+        """Return whether every one of these table cells has a value."""
         return all(cells)
 
     def _totals_by_label_alone(self, rows: Rows, count: int, later: Callable[[], Iterable[Row]]) -> set[int]:
-        """Return the indices of the rows that their text cells mark as totals, whatever their numbers are."""
+        """Return the indices of summary rows that are recognised by a label such as "Total", without reading numbers.
+
+        A row qualifies only if its other text columns are empty, and the label is not also an ordinary data value.
+        """
         totals: set[int] = set()
         for position in {0, *self._texts[:_LAST_ROWS]}:
             others = [other for other in self._texts if other != position]
@@ -143,9 +147,10 @@ class Totals:
         known: set[int],
         later: Callable[[], Iterable[Row]],
     ) -> set[int]:
-        """Return the indices of a chunk's mostly blank rows that hold totals, omitting those already in `known`.
+        """Return the indices of the summary rows, such as "Total", among the mostly blank rows in a chunk of a table.
 
-        A label such as "Total" does not mark a row of totals if ordinary records have the same text in that column.
+        `known` has the summary rows that were found already, which are not returned again. A label does not mark a
+        summary row if ordinary records have the same text in that column.
         """
         candidates = (
             (index, self._label_of(words, rows, index)) for index, words in sparse.items() if index not in known
@@ -184,7 +189,10 @@ class Totals:
     def _occurs_once_near_end(self, indices: Sequence[int], count: int, later: Callable[[], Iterable[Row]]) -> bool:
         """Return whether a label such as "Total" occurs in only one row, and that row is among the table's last five.
 
-        `indices` are the label's rows in a chunk of `count` rows, and `later` returns the rows after that chunk.
+        Args:
+            indices: The rows that have the label, within the chunk of the table that is being read.
+            count: The number of rows in that chunk.
+            later: Function that returns the table's rows after that chunk.
         """
         room = _LAST_ROWS - (count - indices[0])  # for rows after this stretch
         if len(indices) > 1 or room < 0 or (indices[0] < 2 and not self._above):
@@ -192,7 +200,7 @@ class Totals:
         return next(islice((row for row in later() if any(map(word_of, row))), room, None), None) is None
 
     def _is_subtotal_of_row_above(self, label: str, rows: Rows, index: int, position: int) -> bool:
-        """Return whether a label repeats the cell above it with a word such as "Average" added, as in "North Average".
+        """Return whether a row's label is the cell above it plus a summary word, like "North Average" below "North".
 
         Spreadsheets label their subtotal rows in this way.
         """

@@ -22,11 +22,11 @@ def train(work: dict[str, Any], model: bytes, x: npt.NDArray[Any], y: npt.NDArra
     The result is deterministic, so a device that trains again after a restart reveals nothing new.
 
     Args:
-        work: The round's description from the service.
-        model: The model's blob.
+        work: The round's ID and its settings for training and quantisation, from the organisation's server.
+        model: The serialised weights of the global model.
         x: Features.
         y: Labels.
-        device: The device's name, which seeds its own order of the examples.
+        device: The device's name, which seeds the shuffling of the examples together with the round's ID.
 
     Raises:
         DeviceError: Training diverged.

@@ -65,7 +65,10 @@ class RefCountedCache(Directory):
         return adopted
 
     def _evict_unused_copies(self) -> None:
-        """Release the cached blobs whose paths were garbage-collected, and delete all but the last few unused ones."""
+        """Delete the cached blobs that no caller uses any more, except the few that were used most recently.
+
+        A blob counts as unused once all path objects that the cache handed out for it have been garbage-collected.
+        """
         with self._lock:
             while self._returned:
                 digest = self._returned.popleft()

@@ -232,9 +232,10 @@ class Bucket(Remote):
         return super()._write_error(error)
 
     def _reset_credentials(self) -> dict[str, str]:
-        """Discard the cached fsspec file system, so that the next request rereads the store's credentials.
+        """Discard the cached fsspec file system, so that the next request rereads the object store's credentials.
 
-        Returns the `code` and `remedy` arguments for the error that reports the rejected credentials.
+        Returns:
+            The keyword arguments `code` and `remedy` for the exception that reports the rejected credentials.
         """
         self.__dict__.pop("_place", None)
         return _CREDENTIALS_ERROR

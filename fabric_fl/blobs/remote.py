@@ -115,7 +115,8 @@ class Remote:
         """Return the path of a verified local copy of a blob, downloading it if the copy is missing or damaged.
 
         Raises:
-            StoreWaitError: Earlier copies cannot be uploaded yet, and fetching more would fill the disk.
+            StoreWaitError: Other blobs in the local cache are waiting to be uploaded, and the store does not accept
+                writes. Nothing more is downloaded meanwhile, so that the cache does not fill the disk.
         """
         with suppress(BlobMissingError, BlobCorruptError):  # the local copy is missing or damaged, so download the blob
             return self.held(digest, size)
@@ -224,9 +225,9 @@ class Remote:
         return copy
 
     def sync(self, digests: Sequence[str]) -> None:
-        """Upload the blobs that are so far only in the local cache.
+        """Upload to the remote store all blobs that so far exist only in the local cache.
 
-        `digests` is ignored, because finished uploads are already durable.
+        The argument `digests` is ignored: a blob that has been uploaded is durable already, and needs no syncing.
 
         Raises:
             StoreWaitError: The store does not accept writes at the moment.

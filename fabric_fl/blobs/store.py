@@ -97,18 +97,18 @@ class BlobStore:
         return StoredBlob(digest, stored_size)
 
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
-        """Move a file into the store, trusting a digest that the caller computed while writing it.
+        """Move a file into the store without hashing it, trusting a digest that the caller computed while writing it.
 
-        The file is read again only if it cannot be moved and must be copied.
+        If the file cannot be moved, it is verified, copied and deleted instead.
 
         Args:
             path: The file, which no longer exists at this path afterwards.
             digest: The file's SHA-256.
-            durable: Whether to sync the file to disk now rather than in `sync`. Damage from a power cut is detected at
-                the next read, so this can be false if other stores have the blob.
+            durable: Whether to sync the file to disk now, rather than at the next call of the method `sync`. False is
+                safe if other stores have the blob, because damage from a power cut is detected at the next read.
 
         Raises:
-            As `put`.
+            The same errors as the method `put`.
         """
         if not self._place.adopt(_require_digest(digest), path, durable=durable):
             self.put(path, digest)
@@ -158,7 +158,9 @@ class BlobStore:
         """Return the path of a verified local file that holds the blob, without downloading anything.
 
         Raises:
-            As `path`.
+            BlobMissingError: There is no local file for the blob.
+            BlobCorruptError: The local file has the wrong size or digest.
+            BlobUnreachableError: The store cannot be read.
             StoreWaitError: Uploads are pending, and the remote store does not accept writes at the moment.
         """
         return self._place.held(_require_digest(digest), size)
@@ -209,13 +211,13 @@ class BlobStore:
         self._place.delete(_require_digest(digest))
 
     def copy_from(self, other: BlobStore, digest: str, size: int, *, durable: bool = True) -> None:
-        """Copy a blob from another store into this one, a block at a time, verified on the way.
+        """Stream a blob from another store into this one in chunks, verifying its digest.
 
         Args:
             other: The source store.
             digest: The blob's SHA-256, in hex.
             size: The blob's size in bytes.
-            durable: Whether to sync the copy to disk now rather than in `sync`.
+            durable: Whether to sync the copy to disk now, rather than at the next call of the method `sync`.
 
         Raises:
             BlobMissingError: The source does not have the blob.

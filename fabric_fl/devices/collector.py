@@ -44,7 +44,8 @@ class RoundCollector:
     def can_begin(self, task: str, work: Mapping[str, Any]) -> bool:
         """Return whether enough devices have suitable data for a round to start; log a warning once if not.
 
-        Polling devices are also sent `work`, the coming round's settings, so that they can check their data against it.
+        As a side effect, the coming round's settings, `work`, are from now on sent to every device that polls, so that
+        it can check its data against them.
         """
         self.service.expect(work)
         number = len(self.register.ready())
@@ -84,9 +85,10 @@ class RoundCollector:
 
     @property
     def capacity(self) -> int:
-        """An upper estimate of the devices in a round, used to cap their weights so that int64 sums cannot overflow.
+        """An upper estimate of how many devices can take part in a round.
 
-        It is twice the number of registered devices, or twice the round's minimum if that is larger.
+        It is twice the number of registered devices, or twice the minimum number for a round if that is larger. Each
+        device's weight is limited with it, so that the int64 sum of the weighted updates cannot overflow.
         """
         return 2 * max(self.register.number, self.least)
 

@@ -35,23 +35,27 @@ class DeviceTable(OwnTable):
         self._collector = collector
 
     def require_fitting(self, data: str) -> None:
-        """Raise `DataError` if the task's data specification `data` has a column that devices cannot read.
+        """Raise `DataError` if a task's schema has a kind of column that devices cannot read.
 
-        No records are checked here: each device checks its own data against the specification.
+        `data` is the text of the task's `DataSpec`, which contains the schema. No records are checked here, because
+        each device checks its own.
         """
         columns_of(data, self.reading)
 
     def one_answer(self, data: str) -> None:
-        """Return None: skip the check for a target column with only one value, which is normal for a single machine.
+        """Return None, which disables the base class's warning that the target column has only one distinct value.
 
-        The base class returns a warning for such a column.
+        Here the records are on the devices, and it is normal for one device to see only one value.
         """
 
     def parts(self, schema: Schema) -> tuple[Table, Table | None]:
-        """Ask the devices for their columns' histograms, and return (synthetic table, None).
+        """Collect column histograms from the devices, and return a synthetic table with the same combined histograms.
 
-        The synthetic table has the devices' combined histograms. None stands for the held-out table, which devices
-        do not supply. The call blocks until enough devices have answered.
+        The call blocks until enough devices have answered.
+
+        Returns:
+            The pair (training table, held-out table) that the base class defines. The first is the synthetic table, and
+            the second is always None, because devices supply no held-out records.
         """
         data = DataSpec(schema).to_text()
         work = {"kind": "counts", "columns": columns_of(data, self.reading)}
@@ -76,7 +80,10 @@ class DeviceTable(OwnTable):
 
 
 def table_of(schema: Schema, counts: Counts) -> Table:
-    """Return a synthetic table whose histograms are `counts`, the sum of what all devices sent."""
+    """Return a synthetic table whose columns have the given histograms.
+
+    `counts` holds the histograms of all columns, concatenated and summed over the organisation's devices.
+    """
     columns = (*schema.features, schema.column(schema.target))  # in the devices' order
     parts = np.split(counts, np.cumsum([_histogram_length(column) for column in columns])[:-1])
     values = {column.name: _values_from_histogram(column, part) for column, part in zip(columns, parts, strict=True)}

@@ -1,4 +1,4 @@
-"""The SQLite register of an organisation's devices: their secrets, last contact and share of the last round."""
+"""The SQLite register of an organisation's devices: hashed secrets, last contact, and weights in the last round."""
 
 from __future__ import annotations
 
@@ -151,7 +151,10 @@ class Register:
         return len(self._devices())
 
     def hear(self, name: str, examples: int, problem: str | None = None) -> None:
-        """Note in memory that a device has polled, with its example count and any error code; `write` saves this."""
+        """Record that a device has just contacted the service, with its number of examples and any error code.
+
+        The change is kept in memory until the method `write` saves it to the database.
+        """
         with self._lock:
             if known := self._devices().get(name):
                 known.seen, known.examples = time.time(), examples
@@ -185,9 +188,10 @@ class Register:
                 self._unsaved_calls.clear()
 
     def record(self, round_id: str, task: str, waited_for: int, shares: Mapping[str, int]) -> None:
-        """Store a summary of the devices' round that has just ended, replacing that of the previous round.
+        """Store a summary of the training round that the devices have just ended, replacing the previous summary.
 
-        `waited_for` is the number of devices expected, and `shares` has the example count of each that took part.
+        `waited_for` is the number of devices that were expected. `shares` maps the name of each device that took part
+        to its weight, which is its number of examples up to a limit.
         """
         with self._write_transaction() as base:
             base.execute("delete from rounds")
@@ -197,7 +201,10 @@ class Register:
             base.executemany("insert into shares values (?, ?, ?)", [(round_id, *share) for share in shares.items()])
 
     def devices(self) -> list[Device]:
-        """Return all devices, sorted by name, with their last contact and their share of the last round's examples."""
+        """Return all registered devices, sorted by name, with their last contact and their weight in the last round.
+
+        The weight is the fraction of that round's training examples that came from the device.
+        """
         self.write()
         with self._lock, _database_errors(self._folder):
             rows = self._database.execute(

@@ -240,7 +240,7 @@ class Service:
         return StreamingResponse(parts, 200 if start is None else 206, headers, "application/octet-stream")
 
     async def _handle_update_upload(self, request: Request) -> Response:
-        """Receive and check a device's update for the open round, and add it to the round's sums."""
+        """Handle a device's HTTP upload of its model update: validate it, and add it to the round's running total."""
         name = self._authenticate_device(request)
         if name is None:
             return _UNKNOWN
@@ -271,7 +271,10 @@ class Service:
     def _add_update(
         self, round_: Round, name: str, examples: int, values: np.ndarray[Any, np.dtype[np.int32]]
     ) -> Response:
-        """Add a device's update to the round's sums, unless it is invalid, a duplicate, or the round has ended."""
+        """Add a device's update, weighted by its examples, to the round's running total; return the HTTP response.
+
+        The update is not added if it is invalid or a duplicate, if the round has ended, or if the total could overflow.
+        """
         if len(values) != round_.size:
             return JSONResponse({"error": f"an update has {4 * round_.size} bytes"}, 413)
         if int(values.max(initial=0)) > round_.bound or int(values.min(initial=0)) < -round_.bound:

@@ -52,7 +52,11 @@ class ClippedSums:
         return np.asarray(sum(self._totals.values(), np.zeros(self._size, np.int64)))
 
     def mean(self) -> npt.NDArray[np.float64]:
-        """Return the weighted mean of the added vectors as float64, clipping their norms to about twice the median."""
+        """Return the weighted mean of the devices' update vectors as float64, after scaling down unusually long ones.
+
+        A vector whose L2 norm exceeds about twice the median norm is divided by a power of two, down to about that
+        limit.
+        """
         longest = sorted(self._classes)[(len(self._classes) - 1) // 2] + 1
         mean = np.empty(self._size)
         for start in range(0, self._size, _BLOCK):

@@ -88,18 +88,22 @@ class DeviceTrainer:
         require_max_examples(self.num_examples(task), task.max_examples)
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """Return the total number of examples that the devices reported, each limited by the weight cap."""
+        """Return the total number of examples on the usable devices, counting no device above the per-device limit.
+
+        The limit is a multiple of the devices' median number of examples, so that no single device dominates.
+        """
         examples = self._collector.register.ready()
         return sum(min(number, _weight_cap(examples)) for number in examples.values())
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
-        """Advance the devices' training without blocking, and return whether their mean update is ready for `train`.
+        """Return whether the devices have finished training `model`, so that the method `train` would not block.
 
-        With a seed, this opens a training round for the devices, and ends it once enough devices have sent their
-        updates. Without a seed, it opens no round, and only returns whether enough devices have suitable data.
+        Each call also moves the work on: it opens a round for the devices if necessary, and ends it once enough devices
+        have sent their updates. If `seed` is None, no round is opened, and the result only says whether enough devices
+        have suitable data. The seed's value is not used.
 
-        The devices train only once for each model, whatever the seed. If they trained twice and one device missed a
-        turn, comparing the two averaged updates could reveal that device's update.
+        The devices train only once for each model. If they trained twice and one device took part only once, comparing
+        the two averaged updates could reveal that device's update.
         """
         if seed is None:
             return self._collector.can_begin(task.id, self._work_for(task, model))
@@ -171,10 +175,10 @@ class DeviceTrainer:
         return self._work[1]
 
     def _reuse_mean(self) -> bool:
-        """Reuse the mean update that devices computed for identical work in another task; return whether it did.
+        """Reuse the mean update saved by another task with the same model and settings; return False if none fits.
 
-        The mean is reused if only a few devices have joined, left or changed their number of examples since it was
-        computed: fewer than the minimum number of devices in a round.
+        The saved mean is used only if nearly the same devices would train now: the number that have joined, left or
+        changed their example count since then must be below the minimum number of devices for a round.
         """
         ready = self._collector.register.ready()
         for other in sorted(self._folder.glob(f"*/{self._path.name}")):

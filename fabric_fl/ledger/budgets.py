@@ -15,8 +15,8 @@ def spent_of(budget: Budget) -> str:
 def spent_at(budget: Budget, epsilon: float) -> tuple[int, ...]:
     """Return the Rényi divergences that correspond to having spent `epsilon` of a differential privacy budget.
 
-    The conversion assumes a Gaussian mechanism without subsampling. The result is never less than the spending that
-    the ledger has recorded in `budget`.
+    There is one divergence for each order that the accountant tracks. The conversion assumes a Gaussian mechanism
+    without subsampling. No value is lower than the one that the ledger has already recorded in `budget`.
     """
     wanted = round(epsilon * 10**6)
     if wanted <= -(-budget.used // 10_000) * 10_000:
@@ -30,5 +30,8 @@ def spent_at(budget: Budget, epsilon: float) -> tuple[int, ...]:
 
 
 def _gaussian_divergences(divergence: int) -> tuple[int, ...]:
-    """Return the Gaussian mechanism's Rényi divergence at each of the accountant's orders: order times `divergence`."""
+    """Return a Gaussian mechanism's Rényi divergence, alpha * `divergence`, for each order alpha that is tracked.
+
+    The orders are those of the privacy accountant. `divergence` is the divergence per unit of order, in fixed point.
+    """
     return tuple(order * divergence for order in privacy_accountant.ORDERS)

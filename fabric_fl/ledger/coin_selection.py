@@ -16,14 +16,14 @@ class Purse(Protocol):
     """A source of an organisation's unspent token entries."""
 
     def entries(self, msp_id: str) -> tuple[Entry, ...]:
-        """Return an organisation's unspent token entries."""
+        """Return an organisation's unspent token entries (UTXOs), whose amounts add up to its balance."""
         ...
 
 
 def entries_covering(entries: Iterable[Entry], amount: int) -> tuple[str, ...]:
-    """Return the IDs of unspent token entries that add up to at least `amount`, choosing the largest first.
+    """Return the IDs of unspent token entries (UTXOs) worth at least `amount` in total, choosing the largest first.
 
-    If the entries hold too little, all are returned, and the contract reports the shortfall.
+    If all entries together are worth less, all are returned, and the contract later reports the shortfall.
     """
     chosen: list[str] = []
     left = amount
@@ -38,19 +38,19 @@ def entries_covering(entries: Iterable[Entry], amount: int) -> tuple[str, ...]:
 def pay_from(
     purse: Purse, owner: str, amount: int, pay: Callable[[tuple[str, ...]], T], *, patience: float = PATIENCE
 ) -> T:
-    """Call `pay` with token entries that cover an amount, and return its result.
+    """Choose unspent token entries (UTXOs) worth at least `amount`, call `pay` with their IDs, and return its result.
 
-    If a concurrent payment spends one of the entries first, nothing is written, and other entries are chosen.
+    If a concurrent payment spends one of the entries first, this is retried with other entries.
 
     Args:
-        purse: The source of the unspent entries.
+        purse: The object that lists an organisation's unspent entries, such as a ledger client.
         owner: The MSP ID of the entries' owner.
-        amount: The number of tokens to cover. For 0, no entries are read.
+        amount: The number of tokens to pay. For 0, no entries are read.
         pay: Function that submits the transaction with the given entry IDs.
-        patience: Seconds for which to retry after conflicts.
+        patience: Seconds for which to keep retrying.
 
     Raises:
-        LedgerRefused: The contract rejects the payment for another reason, or the conflicts outlast `patience`.
+        LedgerRefused: The contract rejects the payment for another reason, or the time for retries has run out.
     """
     backoff = Backoff(patience)
     while True:

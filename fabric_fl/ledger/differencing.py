@@ -1,4 +1,4 @@
-"""Detect differencing attacks on secure aggregation: updates that follow from the sums of several masked tasks.
+"""Detect differencing attacks, which recover one member's update by subtracting secure aggregation tasks' results.
 
 If one task sums the updates of A, B, C and D, and another those of A, B and C on the same data, the difference is D's
 update. In general, each masked task reveals the weighted sum of each of its groups. A linear combination of such sums
@@ -60,9 +60,10 @@ ShownError = ExposureError
 
 
 def masked_tasks(ledger: FLLedger) -> list[Task]:
-    """Return the ledger's secure aggregation tasks, except those that were cancelled before their first round.
+    """Return the ledger's secure aggregation tasks that may publish sums of updates, for differencing checks.
 
-    Linked analyses (vertical federated learning) are omitted too, because they publish no sum of updates.
+    This omits tasks that were cancelled before their first round, and vertical federated learning, which publishes no
+    such sums.
     """
     waited = [head.task for head in ledger.records(Head, {"status": CANCELLED}) if (head.round, head.j) == (1, 0)]
     unopened = [task for task in waited if not ledger.round(task, 1).selected]
@@ -74,10 +75,10 @@ def masked_tasks(ledger: FLLedger) -> list[Task]:
 
 
 def same_data(ledger: FLLedger) -> Mapping[str, str]:
-    """Return a mapping that gives the same value to all data-use purposes for which the same data is used.
+    """Return a mapping that shows which data-use purposes share a data set: such purposes map to the same value.
 
-    Two purposes are grouped if one organisation has declared the same data digest for both. Each purpose maps to one
-    purpose of its group, which represents the group.
+    Organisations declare a digest of their training data for each purpose. Two purposes share a data set if some
+    organisation has declared the same digest for both. The common value is the name of one of these purposes.
     """
     first: dict[str, str] = {}
     known: dict[tuple[str, str], str] = {}
@@ -98,14 +99,14 @@ def exposed_updates(
 ) -> tuple[ExposedUpdate, ...]:
     """Return the members' updates that a differencing attack on secure aggregation would reveal, sorted by member.
 
-    The attack subtracts the sums that other masked tasks publish from this task's sums. Tasks with different data-use
-    purposes are not combined, unless a member has declared the same data for both.
+    The attack subtracts the aggregates of other secure aggregation tasks from those of `task`. Tasks that state
+    different purposes for their use of data are assumed to use different data, unless `same` says otherwise.
 
     Args:
         task: The task to check.
-        others: The other masked tasks.
-        same: The result of `same_data`; without it, each purpose is assumed to have separate data.
-        weights: The weights with which members have joined; without them, each member weighs the same in all tasks.
+        others: The other secure aggregation tasks.
+        same: A mapping that gives one value to all purposes that use the same data, as `same_data` returns it.
+        weights: Aggregation weights by (task ID, member). If None, each member has the same weight in all tasks.
     """
     if task.crossing is not None:  # a linked analysis reveals no sum of updates
         return ()
@@ -129,8 +130,8 @@ def exposed_updates(
 def exposures_to_accept(task: Task, exposures: Sequence[ExposedUpdate], member: str) -> tuple[ExposedUpdate, ...]:
     """Select the privacy risks to which a member must consent before it joins a secure aggregation task.
 
-    `exposures` are the updates that subtracting related tasks' sums would reveal. The member must accept the exposure
-    of its own update, and of the updates of organisations that are not trainers of this task.
+    `exposures` lists the organisations whose updates could be computed by subtracting other tasks' aggregates from this
+    task's. The result keeps the entries about `member` itself, and about organisations that do not train in this task.
     """
     return tuple(case for case in exposures if case.member == member or case.member not in task.trainers)
 
@@ -142,7 +143,10 @@ def safe_trainers_hint(
     same: Mapping[str, str] | None = None,
     weights: Weights | None = None,
 ) -> str:
-    """Return a sentence that suggests trainers with which a masked task would expose no member's update."""
+    """Return advice on which trainers to choose so that a secure aggregation task allows no differencing attack.
+
+    The advice is to reuse the trainers of one of the `others` if that is safe, and otherwise a general hint.
+    """
     involved = {name for case in exposures for name in case.tasks}
     for other in reversed(others):
         if other.id not in involved or other.masking is None:
@@ -158,10 +162,9 @@ def safe_trainers_hint(
 
 
 def _exposures_from_sums(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
-    """Yield the members' updates that can be solved for from the masked tasks' group sums.
+    """Yield the members' updates that linear algebra can recover from the sums that secure aggregation tasks publish.
 
-    An update is yielded only if solving for it uses one of `task`'s sums, or could use one in place of another task's
-    sum.
+    Only attacks in which a sum of `task` can play a part are reported, not those that involve only the `others`.
     """
     tasks = (task, *others)
     sums = dict(zip((task.id for task in tasks), _reduced_sums(tasks, weights), strict=True))
@@ -177,9 +180,10 @@ def _exposures_from_sums(task: Task, others: Sequence[Task], weights: Weights) -
 
 
 def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[tuple[str, ...]]:
-    """Yield each trio of members in which two, colluding, can derive the third's update by combining masked sums.
+    """Yield the trios of members in which two could collude to compute the third's update.
 
-    Trios that already form a masking group are omitted.
+    They would combine their own updates with the sums that these secure aggregation tasks publish. A trio whose three
+    updates are already summed as a group by themselves is omitted.
     """
     groups = [group for each in _reduced_sums((task, *others), weights) for group in each]
     members = sorted({member for group in groups for member, _ in group})
@@ -193,9 +197,11 @@ def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Ite
 
 
 def _reduced_sums(tasks: Sequence[Task], weights: Weights) -> Iterator[list[_Group]]:
-    """Yield each masked task's groups as tuples of (member, weight), with common divisors of the weights removed.
+    """Yield, for each secure aggregation task, its weighted sums of updates as tuples of (member, integer weight).
 
-    Dividing one sum by a number, or one member's weight in all sums, does not change which updates are exposed.
+    A task has one sum for each group of members that are aggregated together. The weights are divided by their common
+    divisors, because dividing one sum by a number, or one member's weight in all sums, does not change which updates
+    can be solved for.
     """
     joined: dict[str, Counter[int]] = {}
     for task in tasks:
@@ -273,17 +279,18 @@ class _Elimination:
         self.basis.append(group)
 
     def joined(self, group: _Group) -> int:
-        """Return the ID of the set of linearly dependent sums to which a masking group's sum belongs.
+        """Return a label that is equal for groups of members whose sums of updates are linearly dependent.
 
-        Two sums are in the same set if one can replace the other in some linear combination.
+        Sums with the same label are connected by linear equations, so an attacker could use one in place of another.
         """
         return self._union_find_root(self.parts[group][0])
 
     def single(self) -> Iterator[tuple[str, str | None, list[_Group]]]:
-        """Yield (member, reader, groups) for each member whose update can be solved for from the groups' sums.
+        """Yield (member, reader, groups) for each member whose update can be solved for from the published sums.
 
-        `reader` is the one member that can solve for it by subtracting its own update, or None if anyone can. `groups`
-        are the masking groups whose sums are needed.
+        Secure aggregation publishes one weighted sum of updates for each group of members. `groups` are the groups
+        whose sums the solution needs. `reader` is None if anyone can solve for the update. Otherwise it is another
+        member that can do so because it knows its own update.
         """
         free = [place for place in range(len(self.members)) if place not in self.rows]
         alike: dict[tuple[int, ...], list[tuple[int, int]]] = {
@@ -316,7 +323,10 @@ class _Elimination:
         return self._groups_with_nonzero_coefficient(row.groups)
 
     def _groups_with_nonzero_coefficient(self, amounts: Sequence[int]) -> list[_Group]:
-        """Return the masking groups that a linear combination of sums uses, given one coefficient per basis group."""
+        """Return the groups of members whose sums of updates have a non-zero coefficient in a linear combination.
+
+        `amounts` has one coefficient for each of the linearly independent sums in `self.basis`.
+        """
         return [group for group, amount in zip(self.basis, amounts, strict=False) if amount]
 
     def _subtract_row_multiple(self, row: _Row, factor: int, other: _Row) -> None:
@@ -338,7 +348,7 @@ class _Elimination:
 
 
 def _weighted_sum(rows: Sequence[tuple[Sequence[int], int]], size: int) -> list[int]:
-    """Return the element-wise sum of integer vectors, each multiplied by its weight."""
+    """Return the sum of `weight * vector` over (vector, weight) pairs, for integer vectors of length `size`."""
     total = [0] * size
     for row, times in rows:
         total = list(map(add, total, row if times == 1 else [times * value for value in row]))

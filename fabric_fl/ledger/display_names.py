@@ -54,12 +54,12 @@ def joined(between: str, texts: Iterable[str]) -> Sentence:
 
 
 def called(msp_id: str) -> Sentence:
-    """Return an MSP ID as a string that is marked for later replacement by the organisation's display name."""
+    """Wrap an MSP ID in a `Sentence`, a string in which `named` can later insert the organisation's display name."""
     return Sentence(msp_id, [(msp_id, True)])
 
 
 def organisations(msp_ids: Iterable[str], between: str = ", ") -> Sentence:
-    """Join MSP IDs into text such as "Org1MSP, Org2MSP", marked for later replacement by display names."""
+    """Join MSP IDs into a string such as "Org1MSP, Org2MSP", in which `named` can later insert display names."""
     return joined(between, map(called, msp_ids))
 
 
@@ -78,7 +78,7 @@ def named(text: str, names: Mapping[str, str], *, ids: bool = True) -> str:
 def distinct(registered: Mapping[str, str]) -> dict[str, str]:
     """Return the organisations' display names by MSP ID, appending the ID to names that could be confused.
 
-    Invisible marks are dropped, because a mark that changes the direction of writing reverses the text after it.
+    Unicode bidirectional control characters are removed from the names, because they could reverse the following text.
     """
     visible = {
         msp_id: " ".join("".join(each for each in name if not is_direction_mark(each)).split())

@@ -118,5 +118,5 @@ class MarketCalls(ContractCalls):
         return self._read(Offer, "offers:Read", seller, offer)
 
     def volumes(self) -> dict[str, Any]:
-        """Return the market's totals: sales by currency and by service, and the tokens held in escrow."""
+        """Return the token market's statistics: sales per currency and per service, and the tokens held in escrow."""
         return dict(decoded(self._evaluate("market:Volumes")))

@@ -1,4 +1,4 @@
-"""Keep an organisation's aggregation weight equal across secure aggregation tasks whose sums could be combined.
+"""Guard against differencing attacks on secure aggregation: find related tasks, and keep members' weights fixed.
 
 An organisation keeps the weight of its first masked task on the same data for good. The same trainers then always give
 the same sum, so training with the same partners again reveals nothing new. With changing weights, each task would add
@@ -59,21 +59,24 @@ class MaskedTasks:
         self._models: dict[str, frozenset[str]] = {}
 
     def without(self, ended: str) -> Self:
-        """Return a copy that ignores the task with the ID `ended`, for a task that ends without publishing any sum."""
+        """Return a copy of this list of secure aggregation tasks without the task whose ID is `ended`.
+
+        A task that ends before it has published any aggregate need not be checked for differencing attacks.
+        """
         return type(self)(self._ledger, (task for task in self.tasks if task.id != ended))
 
     def exposed(self, task: Task, *, use_weights: bool = True) -> tuple[ExposedUpdate, ...]:
         """Return the members' updates that a differencing attack on a secure aggregation task would reveal.
 
-        The attack subtracts the sums that related masked tasks publish from this task's sums.
+        The attack subtracts the aggregates of related secure aggregation tasks from this task's aggregates.
 
         Args:
             task: The task to check, which need not be on the ledger yet.
-            use_weights: Whether to use the aggregation weights and data table versions with which members have joined,
-                or only who takes part.
+            use_weights: Whether to take into account each member's aggregation weight and which version of its data it
+                uses in this task. If false, the check goes by which members take part.
 
         Raises:
-            LedgerFormatError: A task whose sums could be combined with this one's needs a newer fabric-fl.
+            LedgerFormatError: A related task cannot be checked, because a newer fabric-fl created it.
         """
         family = self._subtractable_tasks(task)
         for other in _tasks_linked_by_trainers(
@@ -88,9 +91,10 @@ class MaskedTasks:
         )
 
     def approximately_exposed(self, task: Task) -> tuple[ExposedUpdate, ...]:
-        """Return the members' updates that could be estimated, though not exactly, by subtracting masked sums.
+        """Return the members' updates that a differencing attack could estimate, but not compute exactly.
 
-        The sums are those of this task and of tasks that train the same architecture from unrelated models.
+        The attack subtracts from this secure aggregation task's aggregates those of tasks that train the same
+        architecture from other initial weights, where a member's update may be similar but is not identical.
         """
         family = self._subtractable_tasks(task)
         alike = [
@@ -105,7 +109,10 @@ class MaskedTasks:
         return tuple(replace(case, is_approximate=True) for case in cases if case.member not in exact)
 
     def readable_by_two(self, task: Task) -> tuple[tuple[str, ...], ...]:
-        """Return each trio of members in which two, colluding, can derive the third's update from masked sums."""
+        """Return the trios of members in which two could collude to compute the third's update.
+
+        They would combine their own updates with the sums that `task` and related secure aggregation tasks publish.
+        """
         family = [other for other in self._subtractable_tasks(task) if self._may_use_same_data(task, other)]
         readable = readable_by_two(task, family, self.weights) if family else ()
         return tuple(
@@ -113,14 +120,14 @@ class MaskedTasks:
         )
 
     def safe_trainers_hint(self, task: Task, exposures: tuple[ExposedUpdate, ...]) -> str:
-        """Return a sentence that suggests trainers with which a masked task would expose no member's update."""
+        """Return advice on which trainers to choose so that a secure aggregation task allows no differencing attack."""
         return safe_trainers_hint(task, self._subtractable_tasks(task), exposures, self.same, self.weights)
 
     def kept_weight(self, task: Task, member: str) -> int | None:
-        """Return the aggregation weight that a member must reuse from other masked tasks on the same data, or None.
+        """Return the aggregation weight that a member used in other secure aggregation tasks on the same data, or None.
 
-        Earlier versions of fabric-fl changed the weight when the data grew. If the tasks' weights therefore differ, the
-        most frequent one is returned.
+        The member must use that weight in `task` too, because differing weights would allow a differencing attack. If
+        it has used several weights, as older releases of fabric-fl allowed, the most frequent one is returned.
         """
         joined = [
             other
@@ -136,9 +143,10 @@ class MaskedTasks:
         return max(counted, key=lambda weight: (counted[weight], weight), default=None)
 
     def overweight_trainers(self, task: Task) -> Iterator[tuple[str, int]]:
-        """Yield (MSP ID, weight) for each trainer whose aggregation weight would exceed the task's `max_examples`.
+        """Yield (MSP ID, weight) for each trainer that cannot stay within the task's weight limit, `max_examples`.
 
-        A trainer must reuse its weight from earlier secure aggregation tasks on the same data; see `kept_weight`.
+        To prevent differencing attacks, a trainer must reuse its aggregation weight from earlier secure aggregation
+        tasks on the same data (see `kept_weight`), and that weight may be above this task's limit.
         """
         for member in task.trainers:
             kept = None if _is_analysis(task) else self.kept_weight(task, member)
@@ -151,9 +159,10 @@ class MaskedTasks:
         return len(purposes) < 2
 
     def _subtractable_tasks(self, task: Task) -> list[Task]:
-        """Return the other tasks whose masked sums could be subtracted from this task's to isolate an update.
+        """Return the other secure aggregation tasks whose aggregates an attacker could subtract from those of `task`.
 
-        These are analyses that may cover the same people, and tasks linked to this one by a chain of shared models.
+        For a statistical analysis, these are the analyses that may cover the same people. Also included are tasks that
+        have a global model in common with `task`, directly or through other tasks, as when one continues another.
         """
         family = {task.id}
         left = [other for other in self.tasks if other.id != task.id and other.model.size == task.model.size]
@@ -179,7 +188,7 @@ class MaskedTasks:
 
 
 def _tasks_linked_by_trainers(task: Task, others: list[Task]) -> Iterator[Task]:
-    """Yield the tasks that share a trainer with this task, directly or through a chain of other tasks."""
+    """Yield those of `others` that share a trainer with `task`, directly or through a chain of other tasks."""
     trainers = set(task.trainers)
     while more := [other for other in others if not trainers.isdisjoint(other.trainers)]:
         others = [other for other in others if trainers.isdisjoint(other.trainers)]
@@ -188,5 +197,8 @@ def _tasks_linked_by_trainers(task: Task, others: list[Task]) -> Iterator[Task]:
 
 
 def _is_analysis(task: Task) -> bool:
-    """Return whether a task is a statistical analysis or a count, recognised by its weight limit of 1 per member."""
+    """Return whether a task computes statistics or counts instead of training a model.
+
+    Such tasks are recognised by `max_examples == 1`, which gives every member the same aggregation weight.
+    """
     return task.max_examples == 1

@@ -46,15 +46,17 @@ class MemberCalls(ContractCalls):
         attachment: str | None = None,
         signature: str | None = None,
     ) -> Motion:
-        """Vote for a motion; the vote that completes the majority of the consortium carries it out.
+        """Vote for a governance motion, which takes effect as soon as a majority of the consortium has voted for it.
 
         Args:
-            request_id: the motion's ID, which all its voters must use.
-            kind: add or remove (a member of the consortium), suspend or reinstate (a participant), cancel (a task),
-                admit or dismiss (a member of the channel).
-            subject: an MSP id, or the task's id.
-            attachment: further details of the organisation to admit or dismiss; all voters must give the same.
-            signature: the signature of the voter's administrator on the channel's configuration update.
+            request_id: The motion's ID, which all its voters must use.
+            kind: "add" or "remove" to give or take away an organisation's vote in the consortium; "suspend" or
+                "reinstate" for its participation in tasks; "admit" or "dismiss" for its membership of the Fabric
+                channel; "cancel" to cancel a task.
+            subject: The organisation's MSP ID, or the task's ID.
+            attachment: Further details of the organisation to admit or dismiss, such as its join request. All voters
+                must give the same text.
+            signature: The signature of the voter's administrator on the channel's configuration update.
         """
         order = {"request_id": request_id, "kind": kind, "subject": subject}
         optional = {"attachment": attachment, "signature": signature}
@@ -62,10 +64,11 @@ class MemberCalls(ContractCalls):
         return self._write(Motion, "consortium:Vote", order)
 
     def request_for(self, kind: str, subject: str) -> str:
-        """Return the ID under which to vote for a governance motion, so that all votes for it are counted together.
+        """Return the motion ID to use when voting for a governance action, so that all members vote on one motion.
 
-        The result is the ID of a matching open motion, or of a carried one that is still in effect, or else a new ID.
-        New IDs are deterministic, so two organisations that start at the same moment get the same one.
+        If a motion of this kind and subject is still open, or has passed and is still in effect, its ID is returned.
+        Otherwise a new ID is derived from the kind and subject, so that two organisations that vote first at the same
+        moment get the same ID.
         """
         motions = {motion.request_id: motion for motion in self.motions()}
         same = [motion for motion in motions.values() if (motion.kind, motion.subject) == (kind, subject)]
@@ -172,15 +175,20 @@ class MemberCalls(ContractCalls):
         return self._write(Budget, "privacy:Declare", {"purpose": purpose, "epsilon": epsilon, "delta": delta})
 
     def pay_again(self, task: str, number: int) -> Charge:
-        """Charge the caller's privacy budget again for a round, because it lost its noisy update and must retrain."""
+        """Charge the caller's differential privacy budget a second time for a round, so that it may train again.
+
+        This is needed if the caller has lost its noisy update: a new update with fresh noise costs privacy again.
+        """
         return self._write(Charge, "privacy:PayAgain", task, number)
 
     def recall_spent(self, purpose: str, spent: Sequence[int]) -> Budget:
-        """Increase the recorded spending of the caller's privacy budget, to restore charges that a backup lacked.
+        """Raise the amount that the ledger records as spent of the caller's differential privacy budget.
+
+        This is needed after the ledger was restored from a backup that lacks the latest spending.
 
         Args:
-            purpose: the budget's purpose.
-            spent: the spent Rényi divergences, as in `Budget.spent`.
+            purpose: The data-use purpose to which the budget applies.
+            spent: The total spending, as Rényi divergences in the format of `Budget.spent`.
         """
         return self._write(Budget, "privacy:Recall", {"purpose": purpose, "spent": list(spent)})
 

@@ -65,7 +65,7 @@ class MemoryLedger:
             raise LedgerRefused(error.code, error.message) from error
 
     def next_event(self, index: int, closed: threading.Event) -> ChaincodeEvent | None:
-        """Wait for the chain's chaincode event number `index` and return it, or return None once `closed` is set."""
+        """Block until the chaincode event at position `index` exists, and return it; return None if `closed` is set."""
         with self._changed:
             self._changed.wait_for(lambda: closed.is_set() or len(self._chain.events) > index)
             if closed.is_set():

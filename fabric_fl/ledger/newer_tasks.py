@@ -59,11 +59,11 @@ def objection_to(spec: Mapping[str, Any]) -> str:
 
 
 def require_understood(task: Task, consequence: str) -> None:
-    """Reject a task with a field or a value that this version does not know.
+    """Raise an error if a task has a field or value that the installed fabric-fl is too old to understand.
 
     Args:
-        task: The task as the ledger has it.
-        consequence: What cannot be done then, as the start of a sentence.
+        task: The task, as read from the ledger.
+        consequence: The start of the error message, which says what the caller therefore cannot do.
 
     Raises:
         LedgerFormatError: There is such a field or value. The message names the task and the field.

@@ -1,4 +1,4 @@
-"""Decide whether two tasks may cover the same people, from the populations and columns in their data schemas."""
+"""Decide whether two tasks may use records of the same people, by comparing their study populations or columns."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from fl_chaincode.records import Task
 
 
 def population_in(task: Task) -> Population | None:
-    """Return the population of people that a task's analysis plan names, or None if it names none."""
+    """Return the study population, the group of people whose records a task analyses; None if the task names none."""
     subject = _population_and_columns(task.data)
     return None if subject is None else subject.population
 
@@ -28,15 +28,16 @@ def populations_on(ledger: FLLedger) -> list[Population]:
 
 
 def may_share_people(task: Task, other: Task, same_populations: Collection[str] = ()) -> bool:
-    """Return whether the totals of two tasks have to be treated as totals of the same people.
+    """Return whether two tasks may analyse some of the same people, so that their results could be subtracted.
 
-    If both tasks name a population, the populations decide. Otherwise the people count as different only if the tasks
-    share no column, or a single column such as `sex` that is neither a number nor an outcome.
+    If both tasks name a study population, the result is whether these are the same or known to overlap. Otherwise it is
+    True unless the tasks' schemas share no column, or only one column, such as `sex`, that is neither numeric nor an
+    outcome.
 
     Args:
         task: The first task.
         other: The task to compare it with.
-        same_populations: IDs of other populations that have patients of the first task.
+        same_populations: IDs of other populations that are known to overlap with that of the first task.
     """
     one, two = _population_and_columns(task.data), _population_and_columns(other.data)
     if one is None or two is None:

@@ -57,10 +57,10 @@ class RecordCalls(ContractCalls):
         size: int = PAGE,
         bookmark: str | None = None,
     ) -> RecordPage[R]:
-        """Return a page of the records of a kind whose fields have these values.
+        """Return one page of the ledger records of class `kind` whose fields have the values given in `where`.
 
-        A page can hold fewer than `size` records and still not be the last: only a `bookmark` of None marks the last
-        page.
+        Pass the returned page's `bookmark` to get the next page. Only a bookmark of None marks the last page: an
+        earlier page can also hold fewer than `size` records.
         """
         query = {"kind": kind.PREFIX, "size": size} | ({"where": dict(where)} if where else {})
         query |= {"bookmark": bookmark} if bookmark is not None else {}

@@ -49,11 +49,13 @@ class Refusal(NamedTuple):
 
 
 def refusals(number: int, refused: Mapping[str, str]) -> tuple[Refusal, ...]:
-    """Group a round's rejected updates by reason, omitting those that were excluded through no fault of the sender.
+    """Return one `Refusal` for each reason for which a round rejected updates, with the trainers concerned.
+
+    Reasons that are not the trainer's fault are omitted.
 
     Args:
         number: The round's number.
-        refused: The reasons' error codes, by participant.
+        refused: The error code with which each trainer's update was rejected, by the trainer's MSP ID.
     """
     by_code: dict[str, list[str]] = {}
     for participant, code in sorted(refused.items()):

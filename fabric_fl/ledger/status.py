@@ -80,9 +80,10 @@ class Action:
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
-        """Parse the JSON of a contract call that an organisation is expected to make next.
+        """Build an `Action`, a contract call that an organisation should make next, from the contract's JSON.
 
-        Fields other than the function, its timing, task, round, kind and attempt are collected in `about`.
+        All fields except `function`, `when`, `task`, `round`, `kind` and `attempt` are further arguments of the call,
+        and go into the dictionary `about`.
         """
         fields = dict(value)
         own = {name: fields.pop(name, None) for name in ("task", "round", "kind", "attempt")}
@@ -146,9 +147,9 @@ class TaskStatus(Answer):
 
     @property
     def stuck(self) -> bool:
-        """Whether the round accepts no more updates, and its validators can no longer reach a quorum on one result.
+        """Whether the round is closed to updates, and its validators can no longer reach a quorum on the aggregate.
 
-        This refers to the current attempt at aggregating the round only.
+        The contract may let the validators aggregate the round again; this property covers only their current attempt.
         """
         if self.round.status not in (SEALED, DISPUTED):
             return False
@@ -157,10 +158,11 @@ class TaskStatus(Answer):
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """The number of contract calls that the round needs before its next phase, keyed by the function's name.
+        """How many more calls of a contract function the round needs for its next phase, as {function name: count}.
 
-        A job wakes up when that many calls have arrived, or at any call of a function that is not listed. For a large
-        model the number of reveals is 1, so that each update is fetched as soon as it is revealed.
+        A process that waits for chaincode events uses this to sleep until that many calls have happened, or until any
+        other function is called. For a large model, the count for `updates:Reveal` is 1, so that the process can
+        download each update as soon as it is revealed.
         """
         round_ = self.round
         if round_.status == WAITING:
@@ -174,9 +176,9 @@ class TaskStatus(Answer):
         return {"attestations:Submit": round_.q - len(current_attestations(round_, self.attestations))}
 
     def with_all_submitted(self, organisation: str) -> Self:
-        """Predict a task's status for an organisation once all selected trainers have submitted their commitments.
+        """Return the task status that is expected once every selected trainer has submitted its update's commitment.
 
-        The predicted `actions` hold only the call that reveals the organisation's update, if it is a selected trainer.
+        The only due action in the result is `updates:Reveal`, and only if `organisation` is a selected trainer.
         """
         round_ = self.round.effective(self.round.selected)
         reveals = organisation in round_.selected

@@ -1,4 +1,4 @@
-"""Refine the check for differencing attacks by which version of its data table each organisation used.
+"""Check whether a differencing attack still works when organisations have added patients between two analyses.
 
 Each organisation numbers its tables, and a later version has enough patients that no earlier one had. Sums over
 different versions cannot be subtracted as if they covered the same people. So a repeated analysis may add a new
@@ -36,14 +36,15 @@ class TableVersions:
         return cls({(record.task, record.participant): record.number for record in records})
 
     def without(self, task: str) -> TableVersions:
-        """Return a copy that forgets which versions of their data tables the members use in the task with this ID."""
+        """Return a copy of this mapping from (task, member) to data table version, without one task's entries."""
         return TableVersions({key: number for key, number in self.numbers.items() if key[0] != task})
 
     def remaining_exposures(self, cases: Iterable[ExposedUpdate], tasks: Sequence[Task]) -> tuple[ExposedUpdate, ...]:
-        """Filter the updates that a differencing attack seemed to expose, keeping those that it can really derive.
+        """Filter the suspected differencing attacks in `cases`, keeping those that work despite changes in the data.
 
-        Members number the versions of their data tables. Sums over different versions cover different people, so a
-        member's totals do not cancel when such sums are subtracted.
+        An organisation may have added patients to its table between two tasks. Its totals then differ, and no longer
+        cancel when an attacker subtracts one task's aggregate from the other's. Each case that is kept names the
+        member that could carry out the attack, unless anyone could.
         """
         sums = self._tables_in_each_sum(tasks)
         several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})
@@ -57,15 +58,20 @@ class TableVersions:
         return tuple(left)
 
     def readable(self, three: Collection[str], tasks: Sequence[Task]) -> bool:
-        """Return whether some pair among three organisations, colluding, can isolate the third's data from masked sums.
+        """Return whether two of three organisations could collude to compute the third's data from the tasks' sums.
 
-        Each version of an organisation's table counts as separate data.
+        The sums are those that secure aggregation publishes. If an organisation has added patients to its data table
+        between tasks, the old and the new table count as separate unknowns.
         """
         sums = self._tables_in_each_sum(tasks)
         return any(_can_isolate_member(sums, member, set(three) - {member}) for member in three)
 
     def _tables_in_each_sum(self, tasks: Sequence[Task]) -> list[frozenset[_Table]]:
-        """Return the distinct sets of (MSP ID, data table version) that the tasks' masking groups add up."""
+        """Return, for each distinct sum that these secure aggregation tasks publish, whose data it adds up.
+
+        Each sum is a set of (MSP ID, version of that organisation's data table). The version changes when the
+        organisation has added enough new patients.
+        """
         newest: dict[str, int] = {}
         names = {task.id for task in tasks}
         for (name, member), number in self.numbers.items():
@@ -94,7 +100,10 @@ def _can_isolate_member(sums: Sequence[frozenset[_Table]], member: str, known: C
 
 
 def _rank(sums: Sequence[frozenset[_Table]], tables: Sequence[_Table]) -> int:
-    """Return the rank, modulo a large prime, of the 0/1 matrix that says which data tables each masked sum includes."""
+    """Return the rank of the 0/1 matrix with a row for each sum and a column for each organisation's data table.
+
+    An element is 1 if that secure aggregation sum includes that table. The rank is computed modulo a large prime.
+    """
     rows, rank = [[int(table in sum_) for table in tables] for sum_ in sums], 0
     for place in range(len(tables)):
         pivot = next((row for row in rows if row[place]), None)

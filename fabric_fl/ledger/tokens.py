@@ -12,16 +12,19 @@ class TokenCalls(ContractCalls):
     """Calls of the contract's token functions. A call repeated with the same request ID and content acts only once."""
 
     def issue(self, request_id: str, to: str, amount: int) -> Issue:
-        """Vote to issue tokens; they are issued when a majority of the consortium has voted for it."""
+        """Vote to create `amount` new tokens for the organisation `to`. They are created once a majority has voted."""
         return self._write(Issue, "tokens:Issue", {"request_id": request_id, "to": to, "amount": amount})
 
     def transfer(self, request_id: str, inputs: Iterable[str], to: str, amount: int) -> Transfer:
-        """Pay tokens to another organisation from the caller's unspent entries, whose IDs are `inputs`."""
+        """Pay tokens to another organisation. `inputs` are the IDs of the caller's unspent entries (UTXOs) to spend."""
         fields = {"request_id": request_id, "inputs": list(inputs), "to": to, "amount": amount}
         return self._write(Transfer, "tokens:Transfer", fields)
 
     def approve(self, request_id: str, spender: str, amount: int, *, expected: int) -> Approval:
-        """Set the number of the caller's tokens that a spender may pay, if its current allowance equals `expected`."""
+        """Set how many of the caller's tokens the organisation `spender` may spend, like ERC-20's `approve`.
+
+        The contract rejects the call unless the spender's current allowance is `expected`.
+        """
         fields = {"request_id": request_id, "spender": spender, "expected": expected, "amount": amount}
         return self._write(Approval, "tokens:Approve", fields)
 

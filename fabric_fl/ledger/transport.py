@@ -133,9 +133,9 @@ class ContractCalls:
                 return answer
 
     def _note_answer(self) -> None:
-        """Record that the contract has responded. After a long wait, also set `outage_ended` to the current time.
+        """Record that a chaincode call got a response, and set `outage_ended` to now if it followed a long silence.
 
-        An outage is detected by the length of the wait, because retries hide the errors themselves.
+        A long wait for a response is the only sign of a network outage here, because automatic retries hide the errors.
         """
         since, now = self._unanswered_since, time.monotonic()
         self.has_answered, self._unanswered_since = True, None

@@ -55,7 +55,7 @@ class Standstill(Wait):
 
     @property
     def sentence(self) -> Sentence:
-        """The text that follows a task's name to say that it waits because too few trainers can be selected."""
+        """The status text "waits, because too few of its trainers can be selected", shown after a task's name."""
         return Sentence("waits, because too few of its trainers can be selected")
 
 
@@ -65,7 +65,7 @@ class Stopped(Standstill):
 
     @property
     def sentence(self) -> Sentence:
-        """The text that follows a task's name to say that it has stopped, and which needed organisations have left."""
+        """The status text "has stopped: it cannot continue without X, which has left", shown after a task's name."""
         which = "which has" if len(self.organisations) == 1 else "which have"
         return "has stopped: it cannot continue without " + all_of(self.organisations) + f", {which} left"
 
@@ -86,7 +86,10 @@ class NewPatients(Standstill):
 
     @property
     def sentence(self) -> Sentence:
-        """The text that follows a repeated analysis's name to say how many more organisations need new patients."""
+        """The status text for an analysis that cannot be repeated until three organisations have enough new patients.
+
+        It names the organisations that have them, and says how many more are needed. It is shown after the task's name.
+        """
         patients = f"{in_words(self.least)} new patients"
         have = "has" if len(self.renewed) == 1 else "have"
         known = all_of(self.renewed) + f" {have} {patients}" if self.renewed else f"nobody has {patients} yet"
@@ -136,9 +139,10 @@ def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:
 
 
 def waits_or_stop(ledger: FLLedger, status: TaskStatus) -> tuple[Wait, ...]:
-    """Return what holds a task up: the departed organisations that it cannot do without, or else its pending step.
+    """Return why a task is not progressing, as a tuple with one item, or () if it waits for no organisation.
 
-    The tuple has one `Stopped` or `Wait`, and is empty if the task is not waiting for any organisation.
+    The item is a `Stopped` if organisations that the task needs have left for good. Otherwise it is a `Wait`, which
+    names the round's current step and the organisations that have yet to do it.
     """
     stop = stopped(ledger, status)
     return waits(status) if stop is None else (stop,)
@@ -155,9 +159,10 @@ def who_left(ledger: FLLedger) -> frozenset[str]:
 
 
 def missing(status: TaskStatus) -> tuple[str, ...]:
-    """Return the trainers that have not joined the task yet, if it requires joining or has finished.
+    """Return the trainers that have not joined a task or, if it needs no joining, have not submitted this round.
 
-    For any other task, return the current round's selected trainers that have not submitted an update.
+    Only the trainers that were selected for the current round are expected to submit an update. For a finished task,
+    the result is always the trainers that never joined.
     """
     if status.finished or status.task.joined:
         return status.absent
@@ -177,6 +182,9 @@ def declined(ledger: RecordCalls, status: TaskStatus) -> tuple[str, ...]:
 
 
 def _wait_for_missing(what: str, wanted: tuple[str, ...], done: Container[str]) -> tuple[Wait, ...]:
-    """Return a tuple with a `Wait` for the organisations that have not done a round's step yet, or () if all have."""
+    """Return a one-item tuple with a `Wait` that lists the organisations in `wanted` but not in `done`; () if none.
+
+    `what` names the step of the round, such as submitting an update, that these organisations still have to do.
+    """
     missing = tuple(sorted(organisation for organisation in wanted if organisation not in done))
     return (Wait(what, missing),) if missing else ()

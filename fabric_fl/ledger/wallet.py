@@ -53,10 +53,10 @@ class Wallet:
         *,
         version: int | None = None,
     ) -> Order:
-        """Order units of a provider's service, and hold the tokens that they cost in escrow.
+        """Order `quantity` units of a provider's computing service, and hold the tokens that they cost in escrow.
 
-        With the `version` of a price list, the order is rejected if the provider has published another one since.
-        Without it, the present price applies.
+        `version` is the version number of the provider's price list that the buyer saw: the order is rejected if the
+        provider has published a newer list. If `version` is None, the current prices apply.
         """
         listed = self.ledger.prices(provider)
         if version is None:
@@ -101,9 +101,10 @@ class Wallet:
         pay: Callable[[str, tuple[str, ...]], T],
         owner: str | None = None,
     ) -> T:
-        """Choose unspent token entries that cover an amount, and call `pay` with the request ID and their IDs.
+        """Make a token payment: choose unspent entries (UTXOs) worth `tokens`, and call `pay(request ID, entry IDs)`.
 
-        A repeated request uses the entries of the first one, so that it pays only once.
+        If the ledger already has a payment with this request ID, the same entries are passed again, so that a repeated
+        request pays only once.
         """
         _require_integer_token_amount(tokens)
         name, owner = uuid.uuid4().hex if request_id is None else request_id, owner or self.msp_id

@@ -25,7 +25,10 @@ class Weights:
         self._found: dict[str, int] = {}
 
     def of(self, round_: Round) -> tuple[Mapping[str, int], ...]:
-        """Return one mapping from member to aggregation weight for each of a round's masking groups; () if unmasked."""
+        """Return {member: aggregation weight} for each group that secure aggregation sums together in a round.
+
+        The result is empty if the round does not use secure aggregation.
+        """
         if round_.groups is None:
             return ()
         if not self._found:

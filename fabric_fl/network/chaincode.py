@@ -12,12 +12,14 @@ from fabric_fl.network.program import Program
 def chaincode_programs(
     plan: Plan, registered_as: str, tls: Callable[[str], Mapping[str, str]] = lambda _: {}
 ) -> list[Program]:
-    """Return the chaincode process of each local organisation, unless it is run externally.
+    """Return the command and environment that start the fabric-fl chaincode server of each local organisation.
+
+    Organisations whose operator starts that server separately are omitted.
 
     Args:
-        plan: The network.
-        registered_as: The id with which the processes register at the peers.
-        tls: Returns the TLS settings of an organisation's process.
+        plan: The network's settings.
+        registered_as: The chaincode package ID, which each server gets as CHAINCODE_ID.
+        tls: Function that returns the TLS environment variables for an organisation's server, given its name.
     """
     consortium = plan.consortium
     elsewhere = {external.organisation for external in plan.chaincodes if external.name == consortium.chaincode}

@@ -142,11 +142,11 @@ class Consortium:
 
     @property
     def has_customary_ports(self) -> bool:
-        """Whether all addresses are the defaults on localhost, which means that the operator chose no ports."""
+        """Whether every node has one of the default localhost addresses, such as localhost:7051 for the first peer."""
         return set(self.addresses().values()) <= set(self.default(len(self.organisations)).addresses().values())
 
     def on_free_ports(self) -> Self:
-        """Return the same consortium with every port chosen anew among the free ones."""
+        """Return a copy of the consortium's settings in which every address has a newly chosen, unused TCP port."""
         return self._with_free_ports(lambda _: True)
 
     def resolved(self) -> Self:

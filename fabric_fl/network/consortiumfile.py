@@ -191,7 +191,10 @@ def _check_endorsement(consortium: Consortium, fields: Mapping[str, Field]) -> N
 
 
 def _check_names(consortium: Consortium, fields: Mapping[str, Field]) -> None:
-    """Refuse names under which two programs of the network would have the same name."""
+    """Reject a consortium.yaml in which a chaincode process would get the same name as a peer, orderer or CA.
+
+    A chaincode process is named `<chaincode>-<organisation>`, so a chaincode called "ca", for example, would clash.
+    """
     taken = ["devnet", "orderer-ca"]
     for organisation in consortium.organisations:
         taken += [

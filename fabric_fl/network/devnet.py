@@ -99,7 +99,11 @@ class Definition:
 
 
 def _contract_definition(plan: Plan, known: Mapping[str, Definition]) -> Definition:
-    """Return the contract's definition, with the next sequence number if its rules or policy have changed."""
+    """Return the package ID and sequence number under which devnet, the stand-in for Fabric, runs the chaincode.
+
+    `known` has the previous start's definitions. The sequence number goes up by one if the chaincode's source code or
+    endorsement policy has changed since then. A network with an in-memory ledger keeps its old definition.
+    """
     wanted, defined = package(plan.consortium.chaincode, rules_digest()).id, known.get(plan.consortium.chaincode)
     if defined is None:
         return Definition(wanted, 1)
@@ -126,13 +130,13 @@ def _previous_definitions(plan: Plan, home: Home) -> dict[str, Definition]:
 
 
 def render(plan: Plan, home: Home, chaincode: Definition, known: Mapping[str, Definition] = _NONE) -> dict[str, Any]:
-    """Return the contents of devnet.json, which configures the embedded ledger's process.
+    """Return the contents of devnet.json, the configuration of the single process that stands in for Fabric.
 
     Args:
-        plan: The network.
+        plan: The network's settings.
         home: The network's directory.
-        chaincode: Definition of the contract.
-        known: Chaincode definitions of the previous start, by name.
+        chaincode: The package ID and sequence number of the fabric-fl chaincode.
+        known: The chaincode definitions with which devnet last started, by chaincode name.
     """
     consortium = plan.consortium
     (orderer,) = consortium.ordering

@@ -50,15 +50,17 @@ class Engine(Protocol):
 def choose_engine(
     requested: str | None, environ: Mapping[str, str] = os.environ, home: Home | None = None
 ) -> tuple[Engine, str]:
-    """Return the engine to use, and a sentence that explains the choice to the user.
+    """Choose between Hyperledger Fabric and the built-in devnet; return the engine and a sentence for the user.
 
     Args:
-        requested: fabric or devnet; None leaves it to the variable ENGINE and then to what is installed.
-        environ: Where ENGINE, FABRIC_RUNTIME, PATH and FABRIC_BIN are read.
+        requested: "fabric" or "devnet". If None, the environment variable ENGINE decides. Without that variable,
+            Fabric is chosen if it is installed or FABRIC_BIN is set.
+        environ: The environment, from which ENGINE, FABRIC_RUNTIME, PATH and FABRIC_BIN are read.
         home: The network's directory, which may record where Fabric's programs are.
 
     Raises:
-        EngineError: The engine or the runtime that was asked for is not there. Setting FABRIC_BIN asks for Fabric.
+        EngineError: The requested engine or runtime (native or Docker) is unknown or not installed, or the operating
+            system is neither Linux nor macOS.
     """
     if not portability.is_posix():
         raise EngineError(

@@ -80,22 +80,23 @@ def up(
     """Start the network's processes that are not running yet, and wait until it can endorse transactions.
 
     Args:
-        consortium: The organisations and settings. For a port 0, the first `up` chooses a free port and keeps it.
-        home: Directory for all that the network writes.
-        engine: fabric or devnet; None leaves it to ENGINE, then to the last `up`, then to what is installed.
-        memory: Keep the ledger off the disk.
-        chaincodes: Chaincode processes that others run.
+        consortium: The organisations and settings. Port 0 means a free port, which is chosen once and then kept.
+        home: Directory for the network's keys, configuration, logs and ledger.
+        engine: "fabric", or "devnet" for the built-in stand-in. If None, the environment variable ENGINE decides, or
+            else the engine of the last start, or else whether Fabric is installed.
+        memory: Whether to keep the ledger in memory only.
+        chaincodes: Chaincode servers that the operator starts separately, so that this function does not.
         tell: Receives progress messages.
-        timeout_s: Seconds to wait for all gateways to endorse.
-        here: The organisations whose part runs on this machine, if others run theirs elsewhere. If empty: those
-            of the last `up`, and all for a new network.
-        any_ports: Whether new addresses in `consortium` may move to free ports if theirs are in use.
+        timeout_s: Seconds to wait until endorsement works through all local gateways.
+        here: The organisations whose nodes run on this machine, if the network spans several machines. If empty, the
+            list of the last start applies, or all organisations for a new network.
+        any_ports: Whether a port that is in use may be replaced by a free one. Ports of earlier starts are kept.
 
     Raises:
         EngineError: The engine cannot run this network.
         NetworkChangedError: `home` holds a different network.
-        PortTakenError: Another process listens on a port.
-        OthersAwaitedError: Other organisations' files have not been imported yet.
+        PortTakenError: Another process listens on a port that the network needs.
+        OthersAwaitedError: The certificates of organisations on other machines have not been imported yet.
         NotReadyError: The network did not endorse a test proposal within `timeout_s`.
     """
     place = Home.at(home)

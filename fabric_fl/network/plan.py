@@ -53,12 +53,12 @@ class Plan:
         )
 
     def to_json(self) -> dict[str, Any]:
-        """Return the network plan as a dictionary that can be stored as JSON."""
+        """Return the network's settings (engine, consortium and options) as a dictionary that can be stored as JSON."""
         return dataclasses.asdict(self)
 
     @classmethod
     def from_json(cls, record: dict[str, Any]) -> Self:
-        """Build a network plan from the dictionary that `to_json` returns."""
+        """Build a network's settings (engine, consortium and options) from the dictionary that `to_json` returns."""
         return cls(
             engine=record["engine"],
             consortium=Consortium.from_json(record["consortium"]),
@@ -71,11 +71,11 @@ class Plan:
 
 
 def resolve_ports(home: Home, requested: Plan) -> Plan:
-    """Return the requested network plan with all ports assigned, reusing those of earlier starts.
+    """Return the requested network settings with a number for every port, reusing the ports of earlier starts.
 
-    The request may differ from the existing network in three ways: in the version of Fabric, by more peers of an
-    organisation, and in the members. Members can be added and removed if each organisation runs its own nodes. On
-    devnet, members can only be added.
+    If the network exists already, the request may change only Fabric's version, add peers, or change the members.
+    Members can be added and removed if each organisation runs its own nodes. On devnet, the built-in stand-in for
+    Fabric, members can only be added.
 
     Raises:
         NetworkChangedError: `home` holds a network that cannot be changed into `requested`.
@@ -105,7 +105,10 @@ def resolve_ports(home: Home, requested: Plan) -> Plan:
 
 
 def _can_become(known: Plan, requested: Plan) -> bool:
-    """Return whether the differences between two plans are changes that an existing network allows."""
+    """Return whether an existing network with the settings `known` can be changed to the `requested` settings.
+
+    Only Fabric's version may change, peers may be added, and some kinds of network may gain or lose members.
+    """
     before = {organisation.name: organisation for organisation in known.consortium.organisations}
     now = {organisation.name: organisation for organisation in requested.consortium.organisations}
     can_add = known.here or (known.engine == "devnet" and not known.memory)  # a restart would lose an in-memory ledger
@@ -132,7 +135,10 @@ def _with_added_peers(organisation: Organisation, peers: tuple[Address, ...]) ->
 
 
 def save(home: Home, requested: Plan, plan: Plan) -> None:
-    """Store the requested and the resolved plan in network.json, unless they are unchanged."""
+    """Save a network's settings in network.json, unless the file has them already.
+
+    `requested` has the settings as the operator gave them, and `plan` the same settings with all ports assigned.
+    """
     if home.record.exists() and _read_stored_plans(home) == (requested, plan):
         return
     record = {"schema": _SCHEMA, "asked": requested.to_json(), "plan": plan.to_json()}
@@ -140,7 +146,7 @@ def save(home: Home, requested: Plan, plan: Plan) -> None:
 
 
 def load(home: Home) -> Plan:
-    """Return the plan of the network in `home`.
+    """Return the saved settings of the network in the directory `home`: engine, organisations, ports and options.
 
     Raises:
         NoNetworkError: There is no network in `home`.
@@ -154,7 +160,7 @@ def load(home: Home) -> Plan:
 
 
 def load_requested(home: Home) -> Plan:
-    """Return the network plan that the last `network up` requested, before free ports were assigned.
+    """Return the network settings that the last `network up` requested, before free ports were assigned.
 
     Raises:
         NoNetworkError: There is no network in `home`.
@@ -164,7 +170,7 @@ def load_requested(home: Home) -> Plan:
 
 
 def _read_stored_plans(home: Home) -> tuple[Plan, Plan]:
-    """Read network.json, and return the requested plan and the plan with its ports assigned."""
+    """Read a network's settings from network.json: as the operator requested them, and with all ports assigned."""
     try:
         record = json.loads(home.record.read_text())
         if record["schema"] != _SCHEMA:
@@ -178,7 +184,10 @@ def _read_stored_plans(home: Home) -> tuple[Plan, Plan]:
 
 
 def _differences(known: Plan, requested: Plan) -> Iterator[str]:
-    """Yield a phrase for each difference between the existing and the requested plan."""
+    """Yield a phrase for each setting in which the existing network, `known`, differs from the `requested` one.
+
+    The phrases, such as "org3 (Org3MSP) is new", go into an error message. Fabric's version is not compared.
+    """
     before, now = known.consortium, requested.consortium
     members = {organisation.name: organisation for organisation in before.organisations}
     wanted = {organisation.name: organisation for organisation in now.organisations}

@@ -20,11 +20,11 @@ _OTHER_MEMBERS = ("FL-CONFLICT", "FL-CONSORTIUM-OUTSIDE")
 def endorse_with_all(
     home: Home, consortium: Consortium, organisation: Organisation, without: Collection[str] = ()
 ) -> str:
-    """Ask all members to endorse a test proposal through one organisation's gateway; return the error, or "".
+    """Test whether all members endorse a proposal sent through one organisation's gateway; return "" or the error text.
 
-    The proposal calls `consortium:Init` and is never submitted, so the ledger does not change. The contract refuses
-    that call while the members recorded on the ledger differ from the channel's; `consortium:Read` is then proposed
-    instead. The organisations whose MSP ids are in `without` are not asked.
+    The proposal is never submitted, so the ledger does not change. It calls `consortium:Init`, or `consortium:Read` if
+    the contract rejects `Init` because the ledger and the channel list different members. The organisations whose MSP
+    IDs are in `without` are not asked to endorse.
     """
     from hlf.gateway import EndorseError, connect
 
@@ -92,17 +92,19 @@ def wait_until_ready(
 ) -> None:
     """Wait until the channel's members endorse a test proposal through each gateway on this machine.
 
-    Members that have not approved an upgrade of the contract yet are not asked.
+    Members that have not yet approved the upgraded chaincode are not asked to endorse.
 
     Args:
         home: The network's directory.
-        plan: The network, with all ports assigned.
-        timeout_s: How long to wait.
-        startup_error: Returns a message about a program that cannot start, which ends the wait, or "" if there is none.
-        notify: Receives a line for each organisation that has yet to upgrade.
+        plan: The network's settings, with all ports assigned.
+        timeout_s: How long to wait, in seconds.
+        startup_error: Function that returns an error message if one of the network's processes cannot start, and
+            otherwise "". A message ends the wait.
+        notify: Receives a message for each organisation that has yet to upgrade.
 
     Raises:
-        NotReadyError: A gateway did not endorse in time. The message names each such organisation and the reason.
+        NotReadyError: A process cannot start, or endorsement through some gateway did not succeed in time. The message
+            gives the reason.
     """
     deadline = time.monotonic() + timeout_s
     dead = ""

@@ -24,10 +24,10 @@ class Runner(Protocol):
         """Return an error message if one of the network's programs exits right after starting; otherwise ""."""
 
     def prepare(self, programs: Sequence[Program], notify: Callable[[str], None]) -> None:
-        """Fetch what the programs need, such as images, and report progress through `notify`."""
+        """Get what is needed to start the network's processes, such as Docker images; report progress to `notify`."""
 
     def run(self, programs: Sequence[Program]) -> None:
-        """Start those of `programs` that are not running, and stop the network's other programs."""
+        """Make exactly the listed processes run: start any that are stopped, and stop the network's other processes."""
 
     def restart(self, name: str) -> None:
         """Stop one of the network's programs, and start it again."""

@@ -39,10 +39,10 @@ def followed_ledger(
 
     Args:
         network: The gateway's connection to the channel.
-        chaincode: The contract's name.
-        caller: The identity for which status queries are answered; a status lists that organisation's due calls.
+        chaincode: The chaincode's name.
+        caller: The identity that status queries run as. A status lists the calls that its organisation must make next.
         mirror: The local SQLite copy of the ledger. Copying resumes after its last block.
-        signed: Function from a transaction ID to its signer and arguments; see `FLLedger`.
+        signed: Function that returns a transaction's signer and arguments, given its ID; see `FLLedger`.
     """
     contract = _FollowedContract(network, chaincode, caller, mirror)
     follower = Follower(network, chaincode, mirror, contract.note, is_quiet=True)
@@ -76,14 +76,14 @@ class _FollowedContract:
             self._changed.notify_all()
 
     def hear(self, height: int) -> None:
-        """Record the ledger height that a chaincode event showed, which the local copy must reach before it is used."""
+        """Record the block height of the latest chaincode event, so that an older local ledger copy is not queried."""
         self._heard = height
 
     def submit(self, name: str, /, *args: str) -> bytes:
         """Submit a contract transaction to the peer, and return its result.
 
-        After a gateway error, the next task status query asks the peer for the ledger's height before it trusts the
-        local ledger copy.
+        A gateway error marks the local copy of the ledger as possibly stale, so that the next status query first
+        compares the copy's block height with the peer's.
         """
         try:
             return self._peer.submit(name, *args)

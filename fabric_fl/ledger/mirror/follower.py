@@ -169,9 +169,9 @@ class Follower:
                 raise ForeignBlock("the channel has another first block")
 
     def _update_progress(self, **changes: Any) -> None:
-        """Apply changes to `following`, the ledger copy's progress report, and notify the listener if it differs.
+        """Update fields of the progress report `self.following`, and call the progress callback if anything changed.
 
-        The report has the copy's block height, how far it lags behind the peer, and any current error.
+        The report has the local ledger copy's block height, how far it lags behind the peer, and any current error.
         """
         now = replace(self.following, **({"remedy": ""} | changes))
         if now.problem != self.following.problem:

@@ -20,12 +20,13 @@ _STEPS = "`fabric-fl docs existing-channel`"
 
 
 def examine_channel(folder: str | Path) -> Iterator[Check]:
-    """Check a channel and its contract through an organisation's own peer, and yield each check's result.
+    """Diagnose a Fabric channel and its chaincode through an organisation's peer, and yield each check's result.
 
-    It stops at a problem that would make the later checks fail too.
+    `folder` is the organisation's profile folder. The checks cover the peer, the anchor peers, the chaincode's
+    definition and process, and endorsement. They stop early after a problem that would make the rest fail too.
 
     Raises:
-        ProfileError: The folder lacks a profile, an identity or participant.json.
+        ProfileError: The folder lacks a connection profile, an identity or participant.json.
     """
     profile = ConnectionProfile.load(folder)
     channel = profile.participant.channel

@@ -35,13 +35,16 @@ def problems(home: Home, plan: Plan) -> list[Finding]:
 
 
 def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> Iterator[Finding]:
-    """Yield findings about one organisation's running tasks: training jobs that stopped, and tasks that are stuck.
+    """Yield a diagnostic finding for each running task that cannot continue, or whose local job process has exited.
+
+    Only tasks that the organisation created, trains or validates are checked.
 
     Args:
         ledger: The organisation's ledger client.
         msp_id: The organisation's MSP ID.
-        folder: The organisation's folder, for `--profile`.
-        private: The organisation's private folder. A job that has never run from this folder is not reported.
+        folder: The organisation's profile folder, which the suggested commands pass as `--profile`.
+        private: The folder in which the organisation's jobs keep their locks and exit status. A job that has never
+            run from this folder is not reported.
     """
     from fabric_fl._command_text import command_line
     from fabric_fl.jobs.exit_status import read_exit_status

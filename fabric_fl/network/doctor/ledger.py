@@ -69,13 +69,16 @@ def check_endorsement(
     others: Sequence[Organisation] = (),
     answering: Collection[str] = (),
 ) -> list[Finding]:
-    """Return a finding for each organisation through whose gateway not every member endorsed a test proposal.
+    """Return a diagnostic finding, with advice, for each organisation whose gateway failed the endorsement test.
+
+    In the test, all members are asked to endorse a proposal that is sent through that gateway.
 
     Args:
-        problems: Error message by organisation; "" if its gateway works.
+        problems: The test's error message for each organisation; "" if the test passed.
         home: The network's directory; .network by default.
-        others: The organisations on other machines that have approved the contract.
-        answering: The names of the peers that answer when they are asked directly.
+        others: The organisations on other machines that have approved the chaincode. Any that an error message names
+            get specific advice.
+        answering: The names of the peers that respond to a direct request, which the advice takes into account.
     """
     place = home or Home.at(".network")
     status, up = place.command("network", "status"), place.command("network", "up")
@@ -172,9 +175,10 @@ def orderers(home: Home, plan: Plan) -> dict[str, dict[str, float]]:
 
 
 def clocks(home: Home, plan: Plan) -> dict[str, datetime.datetime]:
-    """Return the current time of the CAs on this machine and of the other members' web servers for blobs.
+    """Return the time that each server's clock shows, by server name, in order to detect clock skew.
 
-    Servers that do not answer are left out.
+    The servers are the Fabric CAs on this machine, and the web servers from which other members serve their blobs.
+    Servers that do not answer are omitted.
     """
     servers: dict[str, tuple[str, ssl.SSLContext | None]] = {}
     for organisation in plan.consortium.organisations:

@@ -45,7 +45,8 @@ def check_stores_respond(
     Args:
         participants: Settings of each local organisation, by the path of its participant.json.
         members: MSP IDs of the current members.
-        home: The network's directory, in which a store is made when something is first published.
+        home: The network's directory. A store's folder inside it may be missing without a finding, because the
+            folder is created only when the first blob is written.
     """
 
     def ask(file: Path, settings: ParticipantFile, member: str) -> Finding | None:

@@ -45,12 +45,17 @@ def missing_organisations(topology: Topology, layout: Layout) -> list[str]:
 
 
 def creates_genesis(plan: Plan) -> bool:
-    """Return whether this machine creates the genesis block, as that of the first organisation in consortium.yaml."""
+    """Return whether this machine is the one that must create the channel's genesis block.
+
+    That is the machine that runs the first organisation listed in consortium.yaml.
+    """
     return not plan.here or plan.consortium.organisations[0].name in plan.here
 
 
 def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
-    """Return the JSON bootstrap bundle, with this machine's organisations' public certificates, for other machines.
+    """Return a JSON file with the local organisations' public certificates, to send to the other members' machines.
+
+    On the machine that creates the channel's genesis block, the file includes that block once it exists.
 
     Raises:
         ExchangeError: The certificates do not exist yet, or all organisations run on this machine.
@@ -263,7 +268,10 @@ def store_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, 
 
 
 def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
-    """Check, as a founding member, that a received genesis block has exactly the configuration generated locally."""
+    """Raise `ExchangeError` unless a received genesis block's configuration equals one generated on this machine.
+
+    A founding member uses this check so that it need not trust the machine that created the block.
+    """
     rendered = layout.root / "rendered.block"
     make_genesis(tools, plan.consortium, topology, layout, rendered)
     if founded != config_of(rendered.read_bytes()):

@@ -120,9 +120,10 @@ class ChannelJoiner:
         Args:
             peer: The peer to wait for.
             height: The number of blocks that the peer must have.
-            notify: Receives lines about the progress.
-            reported: Returns the height in the peer's metrics, if available. A newcomer's peer rejects its own
-                administrator until it has the block that admits the organisation.
+            notify: Receives progress messages.
+            reported: Function that reads the peer's height from its Prometheus metrics, or returns None. It is used
+                when `peer channel getinfo` fails, as it does for a new member until its peer has received the block
+                that added the member to the channel.
 
         Raises:
             NotReadyError: The peer has received no block for a while.

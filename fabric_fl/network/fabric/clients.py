@@ -17,9 +17,9 @@ from hlf.clientfiles import Authority, Member, Server, extend_path, write_client
 
 
 def write_folders(consortium: Consortium, topology: Topology, home: Home, own: Sequence[str]) -> None:
-    """Write the client connection files into the profile folder of each organisation that is named in `own`.
+    """Write the connection profile and other client files for each organisation whose name is in the list `own`.
 
-    The folder is `.network/<organisation>`. It gets the CA registrar's secret of that organisation only.
+    The files go to `.network/<organisation>`. Each organisation gets the registrar's secret of its own Fabric CA only.
     """
     layout = Layout.of(home)
     names = [organisation.name for organisation in consortium.organisations]

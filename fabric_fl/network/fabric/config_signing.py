@@ -127,12 +127,12 @@ class ChannelMembers:
 def signed_update(
     now: ChannelConfig, change: bytes, signatures: Mapping[str, str]
 ) -> configtx_pb2.ConfigUpdateEnvelope | None:
-    """Combine a channel configuration update with its valid signatures; None if the policies need more of them.
+    """Return a channel configuration update in an envelope with its valid signatures; None if too few have signed.
 
     Args:
-        now: The channel's present configuration.
+        now: The channel's present configuration, whose policies say which signatures are needed.
         change: The serialised configuration update.
-        signatures: Signatures as `sign` returns them. Those of another update are ignored.
+        signatures: Administrators' signatures, as `sign` returns them. Signatures on another update are ignored.
     """
     signed = configtx_pb2.ConfigUpdateEnvelope(config_update=change)
     signed.signatures.extend(
@@ -155,7 +155,10 @@ def sign(change: bytes, administrator: SigningIdentity) -> str:
 
 
 def is_signed(text: str, change: bytes) -> bool:
-    """Return whether a signature is valid for an update. It is not if the channel has changed since it was made."""
+    """Return whether `text` is a valid base64 signature on the serialised channel configuration update `change`.
+
+    An update depends on the channel's configuration, so a signature made before that last changed no longer matches.
+    """
     return _verified_signature(text, change) is not None
 
 

@@ -98,7 +98,10 @@ def runs_orderers(config: configtx_pb2.Config, msp_id: str) -> bool:
 
 
 def orderer_owner_error(msp_id: str) -> NetworkError:
-    """Return the error that explains why an organisation that runs orderers cannot leave yet, and what to do."""
+    """Return the error which says that an organisation cannot leave the channel while it runs orderers.
+
+    The error's remedy lists the steps that must come first.
+    """
     why, steps = orderers_first(msp_id)
     return NetworkError(why, remedy=" ".join(f"{number}. {step}" for number, step in enumerate(steps, 1)))
 
@@ -143,7 +146,11 @@ def _consenters(config: configtx_pb2.Config) -> Iterator[Sequence[configuration_
 
 
 def _groups_of(config: configtx_pb2.Config, msp_id: str) -> Iterator[configtx_pb2.ConfigGroup]:
-    """Yield an organisation's groups in a channel configuration: in the application and the orderer section."""
+    """Yield an organisation's `ConfigGroup` in the Application and in the Orderer section of a channel configuration.
+
+    Raises:
+        NetworkError: Neither section lists the organisation.
+    """
     listed = False
     for kind in (_MEMBERS, _ORDERING):
         groups = config.channel_group.groups[kind].groups

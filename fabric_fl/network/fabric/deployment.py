@@ -142,9 +142,9 @@ class Deployment:
         return any(answer["approvals"].get(msp_id) for msp_id in unknown)
 
     def _is_upgrade_under_way(self, peer: Peer, definition: Sequence[str | Path]) -> bool:
-        """Return whether any organisation has approved the next chaincode definition, or it has just been committed.
+        """Return whether a chaincode upgrade has begun: some organisation has approved `definition`, or committed it.
 
-        The result is always False if all organisations run on this machine.
+        This matters only for a network that spans several machines. On a single machine, the result is always False.
         """
 
         def ask() -> str:

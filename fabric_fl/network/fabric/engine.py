@@ -101,12 +101,12 @@ class FabricEngine:
     def bring_up(
         self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
     ) -> None:
-        """Start the Fabric processes in `wanted`, join the nodes to the channel, and deploy the chaincodes.
+        """Start the Fabric processes in the list `wanted`, join the nodes to the channel, and deploy the chaincodes.
 
-        The CAs are started first if certificates are missing.
+        If any identities still need certificates, the Fabric CAs are started first to issue them.
 
         Raises:
-            OthersAwaitedError: Other organisations' certificate bundles have not been imported yet.
+            OthersAwaitedError: The certificates of organisations on other machines have not been imported yet.
             NotReadyError: A step did not succeed in time.
         """
         layout, topology = Layout.of(home), load_topology(plan.consortium, Layout.of(home))

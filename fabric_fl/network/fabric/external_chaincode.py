@@ -26,12 +26,13 @@ def deploy(
     policy: str | None = None,
     timeout_s: float = 60.0,
 ) -> int:
-    """Install, approve and commit a chaincode as a service; return the sequence of its definition.
+    """Install, approve and commit a chaincode that runs as an external service; return its sequence number.
 
     Args:
         name: The chaincode's name.
-        addresses: ``host:port`` of its process by organisation; it may start later. Organisations that are not named
-            neither install nor approve it: their gateways ask the others' peers.
+        addresses: For each organisation, the ``host:port`` of its chaincode server, which may be started later.
+            Organisations that are not listed neither install nor approve the chaincode, and their gateways send
+            proposals to the listed organisations' peers.
         home: The network's directory.
         policy: Endorsement policy in Fabric's syntax; None for the channel's default.
         timeout_s: Time limit for the whole deployment, in seconds.

@@ -135,14 +135,16 @@ def install(
     environ: Mapping[str, str] = os.environ,
     progress: Progress = lambda *_: None,
 ) -> tuple[Path, list[Download]]:
-    """Download and install Fabric and Fabric CA, both or neither; return their `bin` folder and the downloads.
+    """Install Fabric and Fabric CA in the user's cache; return the `bin` folder and a record of each download.
+
+    If either of the two fails, nothing is installed.
 
     Args:
         versions: The releases of Fabric and Fabric CA.
-        source: `OFFICIAL`, the address of a mirror, or a folder.
-        digests: SHA-256 digests. If there are any, each archive must have one of them.
+        source: Where to get the archives: `OFFICIAL` for the official releases, a mirror's URL, or a local folder.
+        digests: Accepted SHA-256 digests. If any are given, each archive must match one of them.
         environ: Environment variables that locate the user's cache.
-        progress: Called while an archive arrives.
+        progress: Called repeatedly during a download to report its progress.
 
     Raises:
         EngineError: An archive is missing, damaged or unsafe, or the cache cannot be written (FL-NETWORK-INSTALL).
@@ -222,7 +224,7 @@ def _download(archive: Archive, source: str, file: Path, digests: Collection[str
 
 
 def _copy(location: str, target: BinaryIO, progress: Callable[[int, int | None], None] = lambda *_: None) -> bool:
-    """Copy a file from an address or a path; return False if there is no such file."""
+    """Copy the content at a URL or local path into the open file `target`; return False if the source is missing."""
     with _download_errors(location):
         opened = _open_url_or_path(location)
     if opened is None:
@@ -273,7 +275,7 @@ def _download_errors(location: str) -> Iterator[None]:
 
 
 def _unpack(file: Path, folder: Path) -> None:
-    """Unpack plain files below `folder`. Fabric's archives hold nothing else, so links and devices are rejected."""
+    """Extract a Fabric release's .tar.gz into `folder`, rejecting links, device files and paths that lead outside."""
     try:
         with tarfile.open(file, "r:gz") as archive:
             for member in archive:

@@ -47,10 +47,11 @@ def package(name: str, source: str | None = None, connection: Mapping[str, objec
     """Build a reproducible Fabric package for a chaincode that runs as an external service.
 
     Args:
-        name: The chaincode's name, by which each peer finds out where it listens.
-        source: Digest of the contract's source, so that a new version gets a new package ID. None for other chaincodes.
-        connection: Its `connection.json`, for peers that have only Fabric's own builder. Such a package holds an
-            address and a key, so it is for one organisation only.
+        name: The chaincode's name, under which each peer looks up the address of the chaincode's server.
+        source: Digest of the fabric-fl chaincode's source code, so that changed code gets a new package ID. None for
+            other chaincodes.
+        connection: Contents of a `connection.json` to include, for peers that have Fabric's standard builder instead of
+            fabric-fl's. The package then holds a server address and a TLS key, so only one organisation may use it.
     """
     described = {"name": name} | ({"source": source} if source else {})
     code = _reproducible_tar_gz(
@@ -76,7 +77,9 @@ def rules_digest() -> str:
 
 
 def write_for_peers(folder: Path) -> str:
-    """Write the contract's package, `fl.tgz`, and the external builder, `ccaas_builder`; return the package's id.
+    """Write what Fabric peers need to run the fabric-fl chaincode into a folder, and return the package ID.
+
+    These are the chaincode package, `fl.tgz`, and the external builder, `ccaas_builder`.
 
     Raises:
         NetworkError: The folder cannot be written.

@@ -63,15 +63,15 @@ def renew(
 
     Args:
         home: The network's directory.
-        within: Period within which a certificate must expire to be renewed.
+        within: Certificates are renewed if they expire within this period from now.
         notify: Receives progress messages.
 
     Raises:
         NoNetworkError: There is no network in `home`.
         EngineError: Fabric's programs are not found.
         NetworkError: The network is down.
-        CAError: A CA refused.
-        NotReadyError: A node did not come back; what is left is done when the command is repeated.
+        CAError: A Fabric CA rejected a request.
+        NotReadyError: A restarted node did not respond in time. Calling this again completes the renewal.
     """
     if load(Home.at(home)).engine == "devnet":
         return Renewal((), (), ())  # its certificates last ten years

@@ -55,23 +55,23 @@ class _Organisation:
 def attach(
     network: Path, out: Path, *, host: str, port: int, channel: str, notify: Callable[[str], None] = lambda _: None
 ) -> list[Path]:
-    """Deploy the contract on a fabric-samples test network, and return a new profile folder for each organisation.
+    """Deploy the chaincode on a fabric-samples test network, and return a new profile folder for each organisation.
 
-    Each folder's `contract.env` has the variables of that organisation's process of the contract. A second call keeps
-    the identities, and upgrades the contract.
+    The file `contract.env` in each folder has the environment variables for starting that organisation's chaincode
+    server. Calling this again keeps the enrolled identities, and upgrades the chaincode.
 
     Args:
-        network: The folder `test-network`.
-        out: Receives the organisations' folders.
+        network: The folder `test-network` of fabric-samples.
+        out: The folder in which to create the organisations' profile folders.
         host: The name or address at which the peers reach this machine.
-        port: The port of the first organisation's process; the others take the following ones.
+        port: The port of the first organisation's chaincode server. The other servers use the following ports.
         channel: The channel's name.
-        notify: Receives a line for each step.
+        notify: Receives progress messages.
 
     Raises:
         NoNetworkError: The test network was not started with certificate authorities.
         NetworkChangedError: `out` has the folders of an earlier test network.
-        EngineError: `peer` is missing, or one of its commands failed.
+        EngineError: Fabric's `peer` program is missing, or one of its commands failed.
         CAUnavailable: A certificate authority does not answer.
     """
     organisations = _read_test_network_organisations(network, out.absolute())
@@ -117,7 +117,11 @@ def _read_test_network_organisations(network: Path, out: Path) -> list[_Organisa
 
 
 def _enrol(organisation: _Organisation) -> None:
-    """Enrol a client identity with all roles into an organisation's folder, and copy its admin identity there."""
+    """Create a client identity for a test network's organisation, and save it and the admin identity in its folder.
+
+    The client is enrolled with the organisation's Fabric CA, with every fabric-fl role in its `fl.roles` attribute. An
+    existing client identity is kept.
+    """
     profile, folder, roots = organisation.profile, organisation.folder, [organisation.root]
     known = folder / "msp" / "cacerts" / "ca.pem"
     if known.exists() and known.read_bytes() != organisation.root:

@@ -38,11 +38,17 @@ def share(home: str | Path = ".network") -> bytes:
 
 
 def receive(content: bytes, home: str | Path = ".network") -> Received:
-    """Import another machine's certificate bundle. After the last, the founder's machine creates the genesis block.
+    """Import a file with the public certificates of organisations that run on another machine.
+
+    Once all organisations' certificates are present, the machine of the first organisation in consortium.yaml also
+    creates the channel's genesis block.
+
+    Returns:
+        The imported organisations, those that are still missing, and whether this machine has created the block.
 
     Raises:
         NoNetworkError: There is no network in `home`.
-        ExchangeError: The bundle does not fit this network.
+        ExchangeError: The file does not fit this network.
         EngineError: The network does not run on Fabric, or Fabric's programs are not found.
     """
     network = open_network(home, "configtxgen", "peer")

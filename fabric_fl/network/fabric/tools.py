@@ -86,7 +86,10 @@ class Tools:
 
 
 def nodes_version(tools: Tools, consortium: Consortium, runtime: str) -> tuple[int, int]:
-    """Return the major and minor version of the peers and orderers: in Docker that of their images."""
+    """Return the (major, minor) Fabric version that the peers and orderers run.
+
+    With Docker, this is the version configured for the images. Otherwise it is that of the installed `peer` program.
+    """
     if runtime == "docker":
         return (consortium.fabric or Versions()).minor
     return tools.version()[:2]

@@ -128,7 +128,7 @@ class Topology:
         )
 
     def part(self, organisations: Collection[str]) -> Self:
-        """Return the topology restricted to these organisations' nodes."""
+        """Return a copy of the topology with only the CAs, peers and orderers of the named organisations."""
         return type(self)(
             tuple(authority for authority in self.authorities if authority.organisation in organisations),
             tuple(peer for peer in self.peers if peer.organisation in organisations),
@@ -173,7 +173,10 @@ def load_topology(consortium: Consortium, layout: Layout) -> Topology:
 
 
 def assign_ports(layout: Layout, consortium: Consortium) -> dict[str, int]:
-    """Return the ports of the nodes' local endpoints: free ones at first, and the same stored ones afterwards."""
+    """Return a port for each of the nodes' loopback-only endpoints, such as a peer's operations service, by name.
+
+    Free ports are chosen at the first call and saved in ports.json, so that later calls return the same ports.
+    """
     names = local_ports(consortium)
     known: dict[str, int] = json.loads(layout.ports.read_text()) if layout.ports.exists() else {}
     missing = [name for name in names if name not in known]

@@ -73,7 +73,7 @@ def reject_private_addresses(newcomer: Organisation, lookup: Lookup = addresses_
 
 
 def is_private(members: Iterable[Organisation], lookup: Lookup = addresses_of) -> bool:
-    """Return whether any of these members already has a peer at a loopback or private address."""
+    """Return whether any of these organisations has a peer at a loopback or private IP address."""
     return any(_classify_address("peer", "", peer.host, lookup).inside for member in members for peer in member.peers)
 
 

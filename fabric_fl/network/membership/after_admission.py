@@ -13,9 +13,10 @@ from fl_chaincode.records import ADMIT
 
 
 def welcome(home: Home, plan: Plan, newcomers: Sequence[Organisation]) -> str:
-    """Return the message about newly added organisations: what they can do, and the commands that give them a vote.
+    """Return the message that lists the organisations just added to the channel, and how they become voting members.
 
-    An organisation that was admitted by a motion needs no commands: it can vote as soon as it has registered.
+    For each of them, the message has the commands with which it registers and a majority of the members votes for it.
+    No commands are listed for an organisation that the members have already voted to admit.
     """
     from hlf.gateway import connect
 

@@ -81,7 +81,12 @@ def _text_or_regenerated(text: str, wanted: Consortium) -> str:
 
 
 def _entry_positions(text: str) -> list[tuple[int, int, int]]:
-    """Return the dash's column, first line and last line of each organisation's entry; nothing for flow style."""
+    """Locate each item of the `organisations` list in the text of a consortium.yaml.
+
+    Returns:
+        For each item, the column of its leading "-", and the numbers of its first and last line. The list is empty if
+        the YAML uses flow style (`[...]`).
+    """
     root: Any = yaml.compose(text, Loader=yaml.SafeLoader)
     sequence = next(value for name, value in root.value if name.value == "organisations")
     if sequence.flow_style:

@@ -162,7 +162,10 @@ class Request:
 
     @property
     def motion(self) -> str:
-        """The request ID of the motion to admit the newcomer. There is one per invitation, which prevents reuse."""
+        """The ID of the ledger motion on which the members vote to admit the joining organisation.
+
+        It is derived from the invitation's digest, so that one invitation cannot be used for two motions.
+        """
         return f"admit-{self.invitation[:32]}"
 
     @cached_property

@@ -78,18 +78,18 @@ class Newcomer:
         return self._on_fabric and any(member.peers[0].host != _LOCAL for member in members)
 
     def prepare(self, name: str, contact: str = "", host: str = _LOCAL, blobs: str | None = None) -> Request:
-        """Create the newcomer's keys and certificates, and return its request to join.
+        """Return an invited organisation's request to join the network; on Fabric, create its keys and certificates.
 
         Args:
             name: Display name of the organisation.
-            contact: Contact details for the members.
-            host: The name of its machine, by which the others reach it.
-            blobs: The URL from which the members read the newcomer's blobs; devnet needs none.
+            contact: Contact details at which the existing members can reach the organisation.
+            host: The host name at which the members reach the organisation's nodes.
+            blobs: The URL from which the members download the organisation's model updates. Only Fabric needs it.
 
         Raises:
-            ConsortiumError: The name is taken, or the newcomer's entry would make consortium.yaml invalid.
+            ConsortiumError: The name is taken, or adding the organisation would make consortium.yaml invalid.
             EngineError: Fabric's programs are not found.
-            InvitationError: The name is unusable, `blobs` is missing, or the folder has another network.
+            InvitationError: The name is unusable, `blobs` is missing, or the target folder holds another network.
         """
         short = short_name(name)
         if not short:

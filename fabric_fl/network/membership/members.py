@@ -120,10 +120,11 @@ class Members:
 
         Args:
             guest: Name of the invited organisation.
-            contact: Contact details for the newcomer to call.
+            contact: Contact details of the inviting member; by default those that it has registered on the ledger.
             days: Number of days for which the invitation is valid.
-            model: A model for the newcomer to try, from `SavedModel.to_bytes`.
-            page: URL of this member's web interface, to which the newcomer's program may send its request.
+            model: A trained model to enclose for the invited organisation to try out, from `SavedModel.to_bytes`.
+            page: URL of the inviting member's web interface, to which the invited organisation can post its join
+                request.
         """
         plan = load(self._home)
         own = self._ledger.participant(self._profile.msp_id)
@@ -237,10 +238,10 @@ class Members:
         ]
 
     def unanswered(self, motions: Iterable[Motion] | None = None) -> list[MembershipProposal]:
-        """Return a proposal for each join request that this member has received and nobody has voted on yet.
+        """Return a proposal to admit each organisation whose join request is stored here but has no ledger motion yet.
 
         Args:
-            motions: All motions, if the caller has a copy of the ledger.
+            motions: The ledger's governance motions, if the caller has read them already; None to query the ledger.
         """
         known = {motion.request_id for motion in (self._ledger.motions() if motions is None else motions)}
         files = sorted(self._profile.folder.glob(f"{_INVITATIONS}/*.request"))
@@ -248,10 +249,12 @@ class Members:
         return [self._unvoted_proposal(request) for request in requests if request.motion not in known]
 
     def question(self, who: str) -> MembershipProposal:
-        """Find the membership proposal for an MSP ID, a name or a motion's ID, preferring one not yet carried.
+        """Return the proposal to admit or dismiss an organisation, given its MSP ID, its name or the motion's ID.
+
+        If several proposals match, one that has not yet won a majority is preferred.
 
         Raises:
-            InvitationError: No usable proposal matches.
+            InvitationError: No proposal matches, or the matching motion's join request is invalid.
         """
         questions = self.questions(decided=True)
         about = [each for each in questions if each.motion and who in (each.subject, each.name, each.motion.request_id)]
@@ -269,14 +272,15 @@ class Members:
         return min(about, key=lambda each: each.motion is not None and each.motion.carried)
 
     def agree(self, question: MembershipProposal, *, inside: bool = False) -> Motion:
-        """Vote to admit or dismiss an organisation. On Fabric, also sign the channel configuration update for it.
+        """Vote to admit or dismiss an organisation. On Fabric, also sign the matching channel configuration update.
 
         Args:
-            question: The proposal.
-            inside: Whether the user has confirmed that the newcomer's private addresses are correct.
+            question: The proposal to vote for.
+            inside: Whether the user has confirmed that the joining organisation's servers really are at private IP
+                addresses. Without this they are rejected, to prevent server-side request forgery.
 
         Raises:
-            InvitationError: The newcomer has private or unresolvable addresses, and `inside` is not set.
+            InvitationError: The joining organisation has private or unresolvable addresses, and `inside` is false.
         """
         request = question.request
         if request is None:
@@ -350,7 +354,9 @@ class Members:
             raise orderer_owner_error(self._profile.msp_id)
 
     def leave(self) -> None:
-        """Vote for this member's own dismissal. Call it before withdrawing, which ends the right to vote.
+        """Vote for this organisation's own removal from the network, if it is still a voting member.
+
+        Call this before `FLLedger.withdraw`, after which the organisation can no longer vote.
 
         Raises:
             NetworkError: This member runs some of the channel's orderers.
@@ -401,13 +407,13 @@ class Members:
     def keep_following(
         self, notify: Callable[[str], None], pause_s: float, *, continue_on_error: bool = False
     ) -> Iterator[list[str]]:
-        """Apply majority decisions to admit or dismiss members in an endless loop; see `follow`.
+        """Repeatedly add or remove the organisations that a majority has voted to admit or dismiss; never return.
 
-        After each pass, yield the messages about the changes that could not be completed yet.
+        Each pass calls `follow`, and yields a message for each change that could not be completed yet.
 
         Args:
-            notify: Receives each message about a change that is still waiting, once, when the message first appears.
-            pause_s: Seconds to sleep between two attempts to apply the motions.
+            notify: Receives each of these messages once, when it first appears.
+            pause_s: Seconds to sleep between passes.
             continue_on_error: Whether to report an error through `notify` and continue, instead of raising it.
         """
         reported: list[str] = []
@@ -444,7 +450,11 @@ class Members:
         return "The channel's policy needs more signatures than there are votes: one more member must agree."
 
     def _add_member(self, motion: Motion) -> str:
-        """Add an admitted organisation to the local network. Return what that waits for, or "" if done."""
+        """Add a newly admitted organisation to this machine's consortium.yaml and running network.
+
+        Returns:
+            "" if that is done, or else a message that says what this member or the newcomer must do first.
+        """
         request = Request.from_text(motion.attachment or "")
         newcomer = request.entry
         if newcomer.msp_id in load(self._home).consortium.msp_ids:
@@ -469,9 +479,10 @@ class Members:
         return ""
 
     def _has_confirmed(self, motion: Motion, request: Request) -> bool:
-        """Return whether this member may connect to a newcomer's addresses even if they are private.
+        """Return whether this member may connect to a joining organisation's servers even at private IP addresses.
 
-        It may if it has voted for the motion or confirmed the addresses, or another member's peer has a private one.
+        That is allowed if this member has voted to admit the organisation, if its operator has confirmed the addresses,
+        or if another member's peer already has a private address.
         """
         me, file = self._profile.msp_id, self._confirmation_path(request)
         if me in motion.votes or (file.exists() and file.read_text(encoding="utf-8") == request.text):
@@ -512,9 +523,10 @@ class Members:
 
 
 def _proposal_from_motion(motion: Motion, needed: int) -> MembershipProposal | str:
-    """Convert a ledger motion to a `MembershipProposal`, or return a message that says why it is unusable.
+    """Convert a ledger motion to admit or dismiss an organisation to a `MembershipProposal`, or to an error message.
 
-    Any member may have written the motion's attachment.
+    A motion to admit carries the newcomer's join request. Any member may have written that request, so it is not
+    trusted: the message is returned if it is missing, malformed or from another organisation.
     """
     if motion.kind == DISMISS:
         return MembershipProposal(motion, None, motion.subject, needed)
@@ -539,7 +551,7 @@ def _already_answered_error(name: str) -> InvitationError:
 
 
 def outcome_sentence(motion: Motion, name: str) -> str:
-    """Return a sentence that reports the effect of a completed motion."""
+    """Return the message which tells the user that the organisation `name` is now a member, or no longer is one."""
     if motion.kind == ADMIT:
         return f"{name} is a member, and your part of the network is up to date."
     return f"{name} is no longer a member. What it has done stays, and can be verified as before."

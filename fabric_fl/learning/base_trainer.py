@@ -67,7 +67,8 @@ class BaseTrainer(ABC):
     def hold_out_as_before(self, memory: HoldoutMemory) -> None:
         """Redo the split into training and held-out data so that duplicate records held out earlier stay held out.
 
-        Only the `memory` of the first organisation that uses this trainer takes effect.
+        `memory` is the organisation's stored list of these records. If several organisations share this trainer object,
+        only the first call takes effect.
         """
         if self._share is not None and self._share.memory is None:
             self._share.memory = memory
@@ -75,7 +76,10 @@ class BaseTrainer(ABC):
                 self._split_off_holdout(self._unsplit, self._share)
 
     def _split_off_holdout(self, examples: Any, share: HoldoutFraction) -> None:
-        """Divide examples into training and held-out data by the fraction `share`, and store both parts."""
+        """Split examples into training and held-out data, holding out the fraction `share`, and store both parts.
+
+        Raise DataError if nothing is left to train on, and warn if nothing is held out.
+        """
         self._data, self._holdout = examples.split(share)
         self._unsplit = examples if share.has_repetitions and share.memory is None else None
         if self._data is None:
@@ -85,11 +89,11 @@ class BaseTrainer(ABC):
 
     @abstractmethod
     def _to_train_on(self, data: Any) -> Any:
-        """Convert training data to the form that the trainer uses."""
+        """Convert the training data that the user passed to the container from which this trainer reads batches."""
 
     @abstractmethod
     def _to_score_on(self, data: Any) -> Any:
-        """Convert held-out data to the form that the trainer uses."""
+        """Convert the held-out data that the user passed to the container on which this trainer evaluates models."""
 
     def select(self, choose: Callable[[Parts], Mask]) -> bool:
         """Train only on the examples that `choose` selects; return whether any is excluded."""

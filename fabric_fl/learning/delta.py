@@ -19,7 +19,9 @@ _NAMELESS = "_"
 
 
 def tensors_of(delta: Mapping[str, ArrayLike] | Iterable[ArrayLike]) -> Tensors:
-    """Return arrays as tensors of one type: by their names, or in their order where they have none.
+    """Convert a trainer's weight update, a dict or sequence of arrays, to `Tensors` in the same order.
+
+    A dict's keys become the tensors' names. The type is float32 if all arrays have that type, and otherwise float64.
 
     Raises:
         TrainerError: There are no arrays, or an array holds something that is not a number.

@@ -29,8 +29,8 @@ def trainer_for_task(
 ) -> Trainer:
     """Build the trainer for a task's kind of model from the data, holdout and options of `Participant.train`.
 
-    `site` is a function that returns the organisation's `Site`. It is called only if the organisation trains with its
-    own code.
+    `site` is a function that returns a `Site`, which holds the organisation's name and local metrics log. It is called
+    only if the user supplies the training code.
 
     Raises:
         DataError: The data cannot be used.

@@ -24,11 +24,13 @@ class LocalState:
         self._folder = folder
 
     def numbers(self) -> list[int]:
-        """Return the model numbers for which tensors are stored, in ascending order."""
+        """Return the numbers of the task's models for which tensors are stored in this folder, in ascending order."""
         return sorted(int(path.stem) for path in self._folder.glob("[0-9]*.safetensors"))
 
     def newest(self, before: int | None = None) -> tuple[int, Tensors] | None:
-        """Return (model number, tensors) of the newest stored state, below `before` if given; None if there is none.
+        """Return (model number, tensors) for the latest round whose tensors are stored on disk; None if there is none.
+
+        If `before` is given, only model numbers below it are considered.
 
         Raises:
             LearningError: The file is damaged.
@@ -47,7 +49,9 @@ class LocalState:
             ) from error
 
     def save(self, number: int, tensors: Tensors) -> None:
-        """Store tensors durably, as float32, and delete older ones that no round can need.
+        """Write the tensors kept from the round of model `number` to disk, as float32; delete older rounds' files.
+
+        The two newest files are kept, because a round may be repeated from the state before it.
 
         Raises:
             LearningError: The tensors cannot be written.
@@ -67,4 +71,5 @@ class LocalState:
             ) from error
 
     def _state_file_path(self, number: int) -> Path:
+        """Return the path of the file with the tensors kept from the round that trained model `number`."""
         return self._folder / f"{number:08d}.safetensors"

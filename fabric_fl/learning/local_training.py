@@ -14,7 +14,9 @@ from fabric_fl.learning.trainer_checks import train_and_validate
 def train_local_model(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> ModelBlob:
-    """Train a local model for comparison, from the common model's initial weights and for as many rounds.
+    """Train and return a model on this organisation's data only, as a baseline for the federated model.
+
+    Training starts from the task's initial weights, and nothing is sent.
 
     Args:
         trainer: The organisation's trainer.

@@ -59,6 +59,10 @@ class KeptMemory:
 
 
 def _apply_malloc_options(values: dict[int, int]) -> None:
+    """Set glibc's malloc options with `mallopt`; when restoring the defaults, also return free memory to the kernel.
+
+    Nothing happens if the C library lacks `mallopt`, or if environment variables already configure malloc.
+    """
     library = ctypes.CDLL(None)
     if not hasattr(library, "mallopt") or any(name in os.environ for name in _MALLOC_VARIABLES):
         return

@@ -65,6 +65,7 @@ def is_known(loss: str, name: str) -> bool:
 
 
 def _metric_names_for_loss(loss: str) -> tuple[str, ...]:
+    """Return the metric names that suit a loss: classification metrics for cross-entropy, else regression metrics."""
     return ("accuracy", *_CLASS_METRICS) if "crossentropy" in loss else _REGRESSION_METRICS
 
 

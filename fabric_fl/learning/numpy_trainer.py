@@ -203,6 +203,7 @@ class NumpyTrainer(BaseTrainer):
 
 
 def _weights_as_float64(model: ModelBlob) -> Weights:
+    """Return float64 copies of a model's weight arrays, in order."""
     return [array.astype(np.float64) for array in model.tensors.arrays()]
 
 
@@ -240,7 +241,7 @@ def _parse_layer_widths(architecture: str, loss: str) -> list[int]:
 
 
 def widths_of(task: TrainingTask, model: ModelBlob) -> list[int]:
-    """Return the widths of a task's layers, inputs first.
+    """Return the number of units in each layer of a task's multilayer perceptron, starting with the input layer.
 
     Raises:
         ModelError: The model is not an MLP, or its weights do not match the architecture.
@@ -265,6 +266,7 @@ def require_sgd(task: TrainingTask) -> None:
 
 
 def _require_examples_fit_model(task: TrainingTask, model: ModelBlob, examples: Examples) -> None:
+    """Raise DataError unless the examples' features and labels suit the MLP's inputs, outputs and loss."""
     widths = widths_of(task, model)
     examples.require_features((widths[0],))
     if task.loss == "mean_squared_error":

@@ -134,7 +134,10 @@ class Kind:
     answers = is_analysis  # Released programs use this name.
 
     def fixed(self, trainers: int) -> dict[str, Any]:
-        """Return the task settings that this kind of model prescribes, given the number of trainers."""
+        """Return the fields of a task specification that this kind of model dictates, and the creator cannot choose.
+
+        If the kind needs every organisation in each round, `k` and `min_updates` are the number of `trainers`.
+        """
         return {**({"k": trainers, "min_updates": trainers} if self.everybody else {}), **self.task}
 
 
@@ -332,7 +335,10 @@ def kind_of(name: str) -> Kind:
 
 
 def _added_kind(name: str, made: Any) -> Kind | None:
-    """Return the `Kind` of model for a plug-in's entry point object; None if that is no `Kind` or analysis."""
+    """Convert the object that a plug-in package registers to a `Kind`, the registry's entry for a type of model.
+
+    A `Kind` is returned as it is, a statistical analysis is wrapped in one, and anything else gives None.
+    """
     return made if isinstance(made, Kind) else import_object(_KIND_OF_ANALYSIS)(name, made)
 
 
@@ -363,16 +369,16 @@ def import_object(text: str) -> Any:
 
 
 def part_of(kind: str, part: str, architecture: str = "") -> Any:
-    """Import and return the function that a model kind's registry entry names under `part`, such as `outputs`.
+    """Import and return the function that implements a capability, such as prediction, for a kind of model.
 
     Args:
         kind: Name of the model's kind.
-        part: An attribute of `Kind`.
+        part: The attribute of the kind's registry entry (`Kind`) that names the function, such as `outputs`.
         architecture: The architecture from the task's record, which names the plug-in's package if there is one.
 
     Raises:
         ModelError: The kind has no such function (FL-MODEL-KIND).
-        AddedKindError: Another package adds the kind, and is not installed here.
+        AddedKindError: The kind comes from a plug-in package that is not installed here.
     """
     if text := getattr(kind_of(kind), part):
         return import_object(text)
@@ -406,9 +412,10 @@ def require_loss(kind: str, loss: str) -> None:
 
 
 def _require_one_of(text: str, name: str, begins: str, everywhere: bool = False) -> None:
-    """Raise ModelError if an optimizer or loss name is not in the list that `text` names as `module:name`.
+    """Raise ModelError if the optimizer or loss `name` is not one that a kind of model supports.
 
-    Unless `everywhere` is set, the error suggests other kinds of model that support the name.
+    `text` is the import path (`module:attribute`) of the supported names; if it is empty, any name passes. The message
+    starts with `begins`. Unless `everywhere` is set, it suggests other kinds of model that support the name.
     """
     known: tuple[str, ...] = import_object(text) if text else (name,)
     if name in known:
@@ -466,7 +473,8 @@ def make_trainer(kind: str, data: Any, holdout: Any = None, **options: Any) -> T
 def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
     """Return the trainer to use for a kind of model: `trainer` itself, or the wrapper that the kind registers for it.
 
-    For example, the wrapper for the initial counts sends counts of the trainer's table instead of training.
+    For example, a task that only counts records wraps the trainer in an object that sends counts from the trainer's
+    table instead of training.
     """
     adapter = kind_of(kind).adapter
     if not adapter:
@@ -476,9 +484,10 @@ def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
 
 
 def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
-    """Return, by organisation, the size of each secret share in its update, as aggregation and replay need them.
+    """Return, by organisation, the name and length of each array of secret shares in its update for a round.
 
-    The result is empty unless the task's kind of model uses secret sharing.
+    Aggregation and audits need these to read the updates of a linked analysis (vertical federated learning). The result
+    is empty for other tasks.
     """
     pieces = kind_of(task.model.kind).pieces
     return import_object(pieces)(task, round_) if pieces else {}

@@ -29,6 +29,9 @@ def seeded(seed: int) -> Iterator[None]:
 
 
 def seed_tensorflow(seed: int) -> None:
-    """Seed TensorFlow if it is loaded. Its earlier state cannot be restored, and it empties its caches."""
+    """Set TensorFlow's global random seed, if TensorFlow has been imported.
+
+    The previous random state cannot be restored, and TensorFlow clears its caches when it is seeded.
+    """
     if (tensorflow := sys.modules.get("tensorflow")) is not None:
         tensorflow.random.set_seed(seed)

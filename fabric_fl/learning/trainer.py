@@ -88,7 +88,10 @@ class TrainingTask:
 
     @property
     def setup(self) -> Self:
-        """These settings without the learning rate and SCAFFOLD correction, as a cache key for compiled models."""
+        """A copy of these training settings without those that vary by round, as a cache key for compiled models.
+
+        The learning rate and SCAFFOLD's correction are blanked.
+        """
         return replace(self, learning_rate="", correction=None)
 
     @classmethod
@@ -206,46 +209,48 @@ class OptionalMethods(Protocol):
         """
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
-        """Return the version number of the organisation's table, for the check against differencing attacks.
+        """Return a version number for the organisation's table, which rises only when enough patients have changed.
 
-        The number rises by one when enough patients, usually ten, are new or changed. `tables` has the numbers with
-        which the organisation has joined other tasks. Without this method the version number is 1.
+        The check against differencing attacks uses it to tell new data from a nearly unchanged table. It rises by one
+        when enough patients, usually ten, are new or changed. `tables` has the version numbers that the organisation
+        gave in other tasks, by task ID. If a trainer lacks this optional method, the version number is 1.
         """
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
-        """Return whether `train` would return immediately. If not, the caller can do other work meanwhile.
+        """Return whether `train` has its result ready, so that calling it would not block.
 
-        Without a seed, the question is about `check` and `num_examples` instead. An implementation that returns False
-        starts the work in the background, and is called again later. Without this method the organisation does nothing
-        else while it trains.
+        If not, start the work in the background and return False: the caller does other work, and asks again later. If
+        `seed` is None, answer for `check` and `num_examples` instead of `train`. If a trainer lacks this optional
+        method, the caller simply waits for `train`.
         """
 
     def select(self, choose: Callable[[Iterable[tuple[Array, Array]]], npt.NDArray[np.bool_]]) -> bool:
         """From now on, train only on the examples that `choose` selects; return whether any is excluded.
 
         `choose` is given all examples in order, as chunks of (features, labels), and returns a boolean mask. This
-        guards against differencing attacks: without this method, two masked tasks could differ in so few examples
-        (fewer than ten) that comparing their results exposes these examples.
+        guards against differencing attacks: if a trainer lacks this optional method, two tasks with secure aggregation
+        could differ in so few examples (fewer than ten) that comparing their results exposes these examples.
         """
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
-        """Return the gradient of the holdout's mean loss by each weight; zeros for weights that are not trained.
+        """Return the gradient of the mean held-out loss with respect to each weight; zeros for untrained weights.
 
-        Scoring a round then needs one gradient. Without this method, scoring evaluates the loss four times for each
-        update.
+        One such gradient is enough to score all updates of a round. If a trainer lacks this optional method, scoring
+        evaluates the loss four times for each update.
         """
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
-        """Return a model's prediction for each held-out example, and the labels, both as the task's loss takes them.
+        """Return a model's prediction for each held-out example, and the labels, in the formats that the loss takes.
 
-        Without this method an organisation cannot compare the common model with its own.
+        If a trainer lacks this optional method, the organisation cannot compare the federated model with one trained on
+        its own data only.
         """
 
     def module(self, task: TrainingTask, model: ModelBlob) -> Any:
-        """Return the global model as a new object of its library, such as a `torch.nn.Module`, with the weights loaded.
+        """Return the global model as a new native object, such as a `torch.nn.Module`, with the weights loaded.
 
-        Without this method, the object is built by the function registered for the task's kind of model, or else is a
-        `SavedModel`.
+        If a trainer lacks this optional method, the object is built by the function registered for the task's kind of
+        model. If there is none, the user gets a `SavedModel`, fabric-fl's generic object for predictions.
         """
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
@@ -269,7 +274,8 @@ class OptionalMethods(Protocol):
     def hold_out_as_before(self, memory: HoldoutMemory) -> None:
         """Redo the split into training and held-out data so that duplicate records held out earlier stay held out.
 
-        `memory` is the organisation's stored list of these records.
+        `memory` is the organisation's stored list of these records. It is needed because the rule for splitting
+        identical records can change as the data grow.
         """
 
     def stay_in_process(self) -> None:
@@ -317,7 +323,7 @@ class Abilities:
 
 
 def abilities(trainer: Trainer) -> Abilities:
-    """Return the optional methods and attributes that a trainer has."""
+    """Return an `Abilities` record of a trainer's optional methods and attributes, with None for each that it lacks."""
     members: dict[str, Any] = {member.name: getattr(trainer, member.name, None) for member in fields(Abilities)}
     if members["table"] is not None:
         from fabric_fl.tabular.local_table import OwnTable
@@ -328,7 +334,10 @@ def abilities(trainer: Trainer) -> Abilities:
 
 
 def training_seed(task: str, round: int, participant: str) -> int:  # noqa: A002 - the protocol's word
-    """Return the seed of a participant's training in a round: 63 bits, the same after a restart."""
+    """Return the 63-bit random seed for an organisation's local training, a hash of task ID, round and its MSP ID.
+
+    Training after a restart thus uses the same seed.
+    """
     return int(H("fl/train/v1", task, round, participant)[:16], 16) >> 1
 
 

@@ -123,13 +123,14 @@ def evaluate_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob
 
 
 def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob, *, compares: bool) -> None:
-    """Try a custom trainer's `evaluate` before the first round, while no other organisation is waiting for it.
+    """Call a user-written trainer's `evaluate` before the first round, to find faults before they delay others.
 
     Args:
         trainer: The organisation's trainer. Built-in trainers are skipped, because they are tested and may be slow.
         task: The task's training settings.
         model: The task's newest model.
-        compares: Whether the task needs the loss to compare models.
+        compares: Whether the task compares models by their loss. If so, a result without `loss` is an error; otherwise
+            it only causes a warning.
 
     Raises:
         LearningError: The result of `evaluate` or the held-out data cannot be used.
@@ -197,6 +198,7 @@ def _method_label(trainer: Trainer, name: str) -> str:
 
 
 def _is_number(value: Any) -> bool:
+    """Return whether a value converts to a float and is not a string."""
     try:
         float(value)
     except (TypeError, ValueError):

@@ -1,4 +1,4 @@
-"""Score the contribution of each update on a validator's held-out records: gains, leave-one-out and Shapley values."""
+"""Score each update on a validator's held-out records: by estimated loss reduction, leave-one-out or Shapley value."""
 
 from fabric_fl.aggregation.millionths import CAP, millionths
 from fabric_fl.scoring.gains import gains, score_gains

@@ -74,8 +74,9 @@ def score_gains(
     aborted: Sequence[Sequence[UpdateInput]] = (),
     scale: float = 1.0,
 ) -> Scores:
-    """Return a round's scores, which estimate each update's reduction of the held-out loss, and its model's metrics.
+    """Score a round's updates by their estimated reduction of the held-out loss, and evaluate the round's new model.
 
+    An update's novel part is what remains after projecting out earlier updates, so that a copied update earns nothing.
     With secure aggregation, only each group's combined update is known, and its score is listed under the group's first
     member. The result has metrics but no scores if the gradient is not finite, or if there is only one masked group.
 
@@ -86,10 +87,10 @@ def score_gains(
         evaluate: Function that returns a model's metrics on the held-out records, including `loss`.
         gradient: Function that returns the gradient of that loss; None if the trainer has none.
         held: The cache of the previous round's updates and model, which is refilled with this round's.
-        merit: Whether to use the scoring rule `merit`, which gives each update's loss reduction and the part of it that
-            earlier updates do not explain, instead of the rule `standing`, which gives only the latter.
+        merit: Whether to return the loss reductions of both the whole update and its novel part (the scoring rule
+            `merit`), instead of only the latter (the rule `standing`).
         aborted: The unmasked updates of each aborted round for the same model, the oldest round first.
-        scale: The factor of all scores, from `score_scale`.
+        scale: The factor by which all scores are multiplied, from `score_scale`.
 
     Raises:
         BlobError: A file is missing or has changed.
@@ -121,10 +122,13 @@ def score_gains(
 def gains(
     updates: Updates, count: int, f: int, base: ModelBlob, loss: Loss, gradient: Gradient | None = None
 ) -> list[float] | None:
-    """Return each update's estimated reduction of the held-out loss, counting only what earlier updates do not explain.
+    """Return the estimated reduction of the held-out loss by each update's novel part; None if any is not finite.
 
-    The scoring rule named `standing` uses these values as scores. The result is None if any value is not finite. The
-    class `Movements` describes the arguments.
+    The novel part is orthogonal to earlier rounds' updates, so a copied update scores 0. The scoring rule named
+    `standing` uses these values as scores.
+
+    `updates` has this round's `count` updates followed by the earlier ones, quantised with `f` fraction bits. `base` is
+    the model from which this round's updates were trained.
     """
     measured = Movements(updates, count, f, base, model_is_known=False).scores(loss, gradient)
     return None if measured is None else measured[1]
@@ -173,14 +177,14 @@ class Movements:
         self._middle = 0.5 * self._whole.sum(axis=0)
 
     def scores(self, loss: Loss, gradient: Gradient | None = None) -> Measured | None:
-        """Return each update's reduction of the held-out loss, and the part that earlier updates do not explain.
+        """Return two lists: the reduction of the held-out loss by each update, and by each update's novel part.
 
-        Return None if any value is not finite.
+        The novel part is orthogonal to earlier rounds' updates. The result is None if any value is not finite.
 
         Args:
             loss: The loss of a model on the held-out records.
-            gradient: The gradient of that loss with respect to the weights. Without a gradient, the loss is measured
-                before and after each change of the weights.
+            gradient: Function that returns the gradient of that loss with respect to the weights. If None, finite
+                differences of the loss are used instead.
         """
 
         def gained(movement: Float64) -> float:
@@ -196,40 +200,44 @@ class Movements:
             )
 
     def halfway(self) -> ModelBlob:
-        """Return the round's base model moved by half the mean of the clipped updates.
+        """Return the model halfway between the round's starting weights and those after the mean clipped update.
 
         Scoring measures the gradient of the held-out loss at this point.
         """
         return self._moved_model(self._middle)
 
     def scores_by_slope(self, gradient: Array) -> Measured | None:
-        """Estimate each update's reduction of the held-out loss, and the part that earlier updates do not explain.
+        """Return two lists: the estimated reduction of the held-out loss by each update, and by its novel part.
 
-        The estimate is first-order, from the loss's flattened gradient at the model `halfway()`. The result is None if
-        any value is not finite.
+        The novel part is orthogonal to earlier rounds' updates. The estimate is first-order, from `gradient`, the
+        loss's flattened gradient at the model `halfway()`. The result is None if any value is not finite.
         """
         slopes = self._inner_products_with(gradient)
         return finite_scores(-(self._whole @ slopes), -(self._new @ slopes))
 
     def _inner_products_with(self, direction: Array) -> Float64:
-        """Return the inner product of a vector with each update, and last with the model's weights (0 if unused)."""
+        """Return a vector's inner product with each update, followed by its inner product with the model's weights.
+
+        The last value is 0 unless this object was created with `model_is_known`.
+        """
         flat = direction.astype(np.float32, copy=False)
         of_model = np.einsum("i,i", self._weights, flat, dtype=np.float64) if self._model_is_known else 0.0
         return np.append(self._updates.along(flat), of_model)
 
     def _moved_model(self, movement: Float64) -> ModelBlob:
-        """Return the round's base model plus the linear combination of the updates with the coefficients `movement`.
+        """Return the round's starting model plus a linear combination of the updates, with the coefficients `movement`.
 
-        The last coefficient belongs to no update: it adds that multiple of the base model's own weights.
+        `movement` has one extra coefficient at the end, which adds that multiple of the starting model's weights.
         """
         scaled = self._weights * np.float32(1 + movement[-1]) if movement[-1] else self._weights
         return ModelBlob(self._layout.split(scaled + self._updates.combined(movement[:-1])))
 
 
 def finite_scores(helped: Float64, new: Float64) -> Measured | None:
-    """Return two lists: each update's loss reduction, and the part of it that earlier updates do not explain.
+    """Return two arrays of per-update loss reductions as lists; None if any value is NaN or infinite.
 
-    That part is capped at the whole reduction. The result is None if any value is not finite.
+    `helped` has the reduction by each whole update, and `new` that by its part orthogonal to earlier updates. Each
+    value of `new` is capped at the matching one of `helped`.
     """
     return (helped.tolist(), np.minimum(helped, new).tolist()) if np.isfinite([helped, new]).all() else None
 
@@ -239,9 +247,10 @@ def _add_aborted_updates(
 ) -> tuple[list[Row], list[Origin]]:
     """Return the earlier updates that a member could have copied, and an `Origin` for each update of this round.
 
-    The earlier updates are those of the last committed round, followed by each member's first update in the aborted
-    rounds. An `Origin` has the index of the member's first update for this model, and the number of earlier updates
-    that were readable when that update was made.
+    The earlier updates are those of the last committed round, followed by each member's first update in any aborted
+    attempts at this round. Novelty is judged on a member's first attempt, because others may copy it before the round
+    is repeated. So an `Origin` has the index of that first update, and the number of earlier updates that were public
+    by then.
     """
     known = list(earlier)
     first: dict[str, Origin] = {}
@@ -255,10 +264,11 @@ def _add_aborted_updates(
 
 
 def clipped_movements(products: Float64, count: int) -> Float64:
-    """Return a diagonal matrix of the factors that turn each update into its share of the change in weights.
+    """Return a diagonal matrix of the factors by which each update enters the mean of the round's clipped updates.
 
-    A factor clips the update to `CLIP_MULTIPLE` times the median norm of this round's `count` updates, divides it by
-    `count` and reverses its sign. `products` holds the updates' inner products, `[updates, updates]`.
+    A factor clips the update to `CLIP_MULTIPLE` times the median norm of this round's `count` updates, and divides it
+    by `count`. It is negative, because updates are subtracted from the weights. `products` holds the updates' inner
+    products, `[updates, updates]`.
     """
     lengths = np.sqrt(products.diagonal())
     longest = CLIP_MULTIPLE * np.median(lengths[:count])
@@ -266,10 +276,10 @@ def clipped_movements(products: Float64, count: int) -> Float64:
 
 
 def without_known(movements: Float64, products: Float64, known: Sequence[int]) -> Float64:
-    """Return the part of each linear combination of updates that is orthogonal to the updates indexed by `known`.
+    """Project earlier updates out of linear combinations of updates, so that scoring rewards only what is new.
 
-    Each row of `movements`, and of the result, holds one combination's coefficients. `products` holds the updates'
-    inner products.
+    Each row of `movements`, and of the result, holds one combination's coefficients. The results are orthogonal to the
+    updates with the indices `known`. `products` holds the updates' inner products.
     """
     among_known = products[np.ix_(known, known)]
     lengths = np.sqrt(among_known.diagonal())

@@ -34,7 +34,7 @@ class Scores:
     new: Mapping[str, int] | None = None
 
     def to_record(self) -> dict[str, Any]:
-        """Return the record that the validator commits to and later reveals."""
+        """Return the scores and metrics as a JSON-ready dict, for the validator's commit-reveal on the ledger."""
         new = {} if self.new is None else {"new": dict(self.new)}
         return {"metrics": dict(self.metrics), "scores": dict(self.scores), **new}
 
@@ -51,11 +51,12 @@ def score_scale(first_loss: float) -> float:
 
 
 def leave_one_out(included: Iterable[str], loss: Callable[[frozenset[str]], float]) -> dict[str, int]:
-    """Score each participant by the loss of the model without it.
+    """Return, by participant, how much the loss rises if its update is left out of the model, in millionths.
 
     Args:
         included: The participants whose updates were aggregated.
-        loss: Function from a coalition to the loss of its model; the empty coalition has the base model.
+        loss: Function that returns the loss of the model aggregated from a set of participants' updates; for the empty
+            set, that of the round's starting model.
     """
     everybody = frozenset(included)
     whole = millionths(loss(everybody))
@@ -105,4 +106,5 @@ def score_round(
 
 
 def _read_model_file(file: BlobFile) -> ModelBlob:
+    """Read a model from its blob file, checking the file's size and SHA-256."""
     return read_model(file.path, file.digest, file.size)

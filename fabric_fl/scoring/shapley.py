@@ -77,21 +77,21 @@ def shapley_round(
     loss: Callable[[ModelBlob], float],
     directory: Path,
 ) -> dict[str, Fraction]:
-    """Compute the Shapley value of each update of a committed round, in millionths of the loss.
+    """Compute each update's Shapley value in a committed round: its mean reduction of the loss, in millionths.
 
     Args:
         inputs: The inputs of the round's aggregation.
         included: The participants whose updates are in the model.
-        aggregate: `fabric_fl.aggregation.aggregate`, or a worker's.
+        aggregate: Function that aggregates updates into a model, such as `fabric_fl.aggregation.aggregate`.
         loss: Function that returns a model's loss on the held-out records.
         directory: The folder for the temporary models.
 
     Returns:
-        The value by participant; in a masked round by the first member of each group.
+        The values by participant. With secure aggregation, each group has one value, under its first member.
 
     Raises:
         FabricFLError: There are more than `MAX_PLAYERS` updates or groups (FL-SHAPLEY-MANY).
-        AggregationError: As `aggregate`.
+        AggregationError: `aggregate` failed.
     """
     rows = {
         row[0].participant: row
@@ -117,7 +117,10 @@ def shapley_round(
 
 
 def _write_zero_update(inputs: RoundInputs, update: UpdateInput, layout: Layout, directory: Path) -> UpdateInput:
-    """Write an all-zero update with the same participant and weight, and return it."""
+    """Write the file of an all-zero update with the same participant and number of examples as `update`; return it.
+
+    It replaces `update` in the Shapley coalitions that lack this participant.
+    """
     header = inputs.file_header(update, layout)
     assert header is not None  # the round has admitted it
     path = directory / f"zero-{update.participant}.safetensors"
@@ -130,4 +133,5 @@ def _write_zero_update(inputs: RoundInputs, update: UpdateInput, layout: Layout,
 
 
 def _read_model_file(file: BlobFile) -> ModelBlob:
+    """Read a model from its blob file, which is checked against its expected size and SHA-256."""
     return read_model(file.path, file.digest, file.size, file.verified)

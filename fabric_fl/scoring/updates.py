@@ -61,7 +61,7 @@ class Updates:
             return _sum_arrays_in_float64(q @ flat[start : start + q.shape[1]] for start, q in self._blocks)
 
     def combined(self, coefficients: Float64) -> Float32:
-        """Return the sum of the updates, each multiplied by its factor, `[elements]`."""
+        """Return the linear combination of the updates with one coefficient each, as a flat float32 vector."""
         rows = np.flatnonzero(coefficients)
         factors = coefficients[rows].astype(np.float32)
         chosen: slice | npt.NDArray[np.intp] = rows
@@ -83,24 +83,26 @@ class Held:
         self._model: tuple[str, ModelBlob] | None = None
 
     def model(self, file: BlobFile) -> ModelBlob:
-        """Return the model stored in a blob file, without reading the file if that model is in the cache."""
+        """Return the model in a blob file, taking it from this scoring cache instead if it has the same SHA-256."""
         if self._model is not None and self._model[0] == file.digest:
             return self._model[1]
         return read_model(file.path, file.digest, file.size, file.verified)
 
     def next_model(self, file: BlobFile) -> ModelBlob:
-        """Read a model and cache it instead of the previous one."""
+        """Return a round's new model from its blob file, and cache it for scoring the next round if it fits."""
         model = self.model(file)
         self._model = (file.digest, model) if model.tensors.size <= MAX_CACHED_ELEMENTS else None
         return model
 
     def updates(self, rows: Sequence[Row], size: int, bound: int | None = None) -> Updates:
-        """Read update files into an `Updates` matrix, and cache the values in place of the previous round's.
+        """Return a round's updates as an `Updates` matrix for scoring, reusing those cached from the previous call.
 
-        Updates that are too large for the cache are instead read from their files when needed.
+        The values then replace those in the cache. If they are too large for it, nothing is cached, and the matrix
+        reads the files block by block when needed.
 
         Args:
-            rows: The updates, whose files are verified already. All masked updates of a group form one row.
+            rows: For each row, one update, or all updates of a secure aggregation group. Their files are verified
+                already.
             size: The number of elements in each update.
             bound: The largest magnitude of a quantised update, if they are masked.
         """
@@ -166,7 +168,10 @@ class _FileBlocks(Collection[Block]):
                 yield start, q.astype(np.float32)
 
     def read(self, index: int, values: Float32) -> None:
-        """Read all values of the update, or masking group's mean update, at `index` into `values`."""
+        """Read row `index` of the matrix of updates from its files into the array `values`.
+
+        A row is one update or, with secure aggregation, the mean of one group's updates.
+        """
         with ExitStack() as stack:
             members = [stack.enter_context(closing(self._open_at_values(update))) for update in self._rows[index]]
             q = np.empty(min(_PIECE, self._size), np.int32)

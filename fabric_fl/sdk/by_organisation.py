@@ -46,7 +46,11 @@ def options_by_organisation(
 
 
 def _by_name(option: str, value: Any, name_of: Callable[[str], str]) -> dict[str, Any] | None:
-    """Return a dict by organisation with registered names as its keys, or None if `value` is no such dict."""
+    """Return an option given per organisation as a dict keyed by registered names; None if it is one value for all.
+
+    The keys of `value` may be names or MSP IDs. Raise OptionError if it is given per organisation but has an unknown
+    key.
+    """
     if not isinstance(value, Mapping):
         return None
     names, unknown = {}, []
@@ -68,9 +72,10 @@ def _by_name(option: str, value: Any, name_of: Callable[[str], str]) -> dict[str
 
 
 def _shared_option_value(option: str, value: Any, trainers: Sequence[str]) -> Any:
-    """Return an option's value for use by all trainers, and reject a `client` that several would share.
+    """Return the value of a training option that was given once for all organisations of a local network.
 
-    A shared `fit` is wrapped, so that it warns if all organisations seem to train on the same data.
+    Raise OptionError for a Flower-style `client`, because all would train on its data. A `fit` function is wrapped so
+    that it warns if all organisations seem to train on the same data.
     """
     if value is None or len(trainers) < 2:
         return value
@@ -83,7 +88,10 @@ def _shared_option_value(option: str, value: Any, trainers: Sequence[str]) -> An
 
 
 def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, Any], object]:
-    """Wrap a shared `fit` so that it warns once if it reads neither `job.data` nor `job.organisation`."""
+    """Wrap a `fit` function that all organisations use, to warn once if they all seem to train on the same data.
+
+    That is assumed if its first call reads neither `job.data` nor `job.organisation`.
+    """
     from fabric_fl.learning.own_code.job import track_reads
 
     is_checked = False
@@ -104,6 +112,7 @@ def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, 
 
 
 def _copy_user_model(model: Any) -> Any:
+    """Return an independent copy of the user's model, so that organisations do not train the same object."""
     from fabric_fl.learning.own_code.models import copy_of
 
     return copy_of(model)

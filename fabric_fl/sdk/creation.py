@@ -79,23 +79,28 @@ class Creator:
         return created or Question(self._ledger, task).current
 
     def create_if_counted(self, task: str) -> None:
-        """Create a postponed task on the ledger, if all organisations have now sent the initial counts of their data.
+        """Create on the ledger a task that was waiting for counts of the organisations' data, if all have now arrived.
 
-        Nothing happens unless this `Creator` postponed the task to wait for these counts.
+        Before a task on tables is created, each organisation first counts its records. Nothing happens unless this
+        `Creator` postponed the task for that reason.
         """
         if task in self._uncounted and self._create(self._uncounted[task]) is not None:
             del self._uncounted[task]
 
     def _default_trainers(self, model: Any) -> tuple[str, ...]:
-        """Return all organisations that can train; in a task that continues another, those of that task."""
+        """Return the MSP IDs of a new task's trainers, for use if its creator names none.
+
+        These are all organisations that can train. If `model` continues an earlier task, only that task's trainers
+        among them are returned, unless none is left.
+        """
         able, source = self._active_trainers(), model.get("from") if isinstance(model, Mapping) else None
         earlier = next((task for task in self._ledger.tasks() if task.id == source), None) if source else None
         return tuple(msp_id for msp_id in (earlier.trainers if earlier else ()) if msp_id in able) or able
 
     def _differs_only_in_weights(self, draft: TaskDraft, existing: Task) -> bool:
-        """Return whether this organisation created the existing task, and the draft differs only in initial weights.
+        """Return whether a new task equals an existing task of this organisation, except for the initial weights.
 
-        That happens when a program is run again, and its model draws new random weights.
+        That happens when a script is run again, and its model draws new random weights.
         """
         model = draft.spec["model"]
         same = draft.spec | {"model": model | {"initial": existing.model.initial}}
@@ -115,7 +120,10 @@ class Creator:
         return tuple(able)
 
     def _create(self, draft: TaskDraft) -> Task | None:
-        """Create a task on the ledger and return its record; None while the data's initial counts are incomplete."""
+        """Create a task on the ledger from its specification, and return the task; None if it has to wait.
+
+        A task on tables waits until the organisations have sent the initial counts of their records.
+        """
         ready: TaskDraft | None = draft
         if "data" in draft.spec:
             from fabric_fl.tabular.counts_creation import count_data

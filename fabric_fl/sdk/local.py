@@ -199,7 +199,11 @@ class LocalNetwork(Mapping[str, Participant]):
     def _options_and_callback_thread(
         self, options: dict[str, Any], task: Task, data: Mapping[str, Any], held_out: Mapping[str, Any]
     ) -> tuple[dict[str, dict[str, Any]], CallerThread | None]:
-        """Return each organisation's training options, and the object that relays `on_round` calls, if any."""
+        """Return each organisation's keyword arguments for `train`, and a `CallerThread` if there is an `on_round`.
+
+        The organisations train in separate threads. The `CallerThread` runs their `on_round` callbacks in the user's
+        thread.
+        """
         from fabric_fl.sdk.by_organisation import options_by_organisation
         from fabric_fl.sdk.rounds import CallerThread
 
@@ -285,7 +289,7 @@ class _Notices:
         self._seen: set[str] = set()
 
     def forget(self) -> None:
-        """Clear the notices seen so far, so that the next `train` logs them again."""
+        """Forget which status messages were logged, so that they no longer count as duplicates in the next `train`."""
         with self._lock:
             self._seen.clear()
 
@@ -331,7 +335,10 @@ def _register_organisations(members: Sequence[Participant], names: Sequence[str]
 
 @contextmanager
 def _running_network(count: int, engine: str, directory: str | Path | None) -> Iterator[list[Path]]:
-    """Run a network, and yield each organisation's folder."""
+    """Run a local network of `count` organisations during the `with` block, and yield their profile folders.
+
+    The network's state is kept in `directory`, or else in a temporary folder that is deleted afterwards.
+    """
     with ExitStack() as resources:
         temporary = [] if directory else [resources.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-"))]
         home = Home.at(directory or temporary[0])
@@ -348,7 +355,10 @@ def _running_network(count: int, engine: str, directory: str | Path | None) -> I
 
 
 def _stored_consortium(home: Home, count: int) -> Consortium:
-    """Return the consortium of a network that was started before, and that no other program is using."""
+    """Return the consortium configuration saved in a local network's folder, in order to restart that network.
+
+    Raise NetworkError if the network is still running, or does not have `count` organisations.
+    """
     if network.status(home.root).processes:
         raise NetworkError(
             f"the network in {home.root} is running",

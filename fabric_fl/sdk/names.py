@@ -34,6 +34,7 @@ def organisation_id(ledger: FLLedger, given: str, *, unregistered: bool = False)
 
 
 def _consortium_msp_ids(ledger: FLLedger) -> tuple[str, ...]:
+    """Return the MSP IDs of the consortium's members; empty if the ledger has no record of the consortium yet."""
     try:
         return tuple(ledger.consortium().organisations)
     except LedgerRefused:  # The consortium has not been recorded yet.

@@ -56,7 +56,7 @@ class Score:
 
     @property
     def training(self) -> int:
-        """The part of the payment that was for training."""
+        """The tokens that the organisation was paid for training: its total payment minus that for validating."""
         return self.payment - self.checking
 
 
@@ -110,7 +110,10 @@ class Scores(PrintableTable, Mapping[str, Score]):
         ]
 
     def _notes(self) -> Sequence[str]:
-        """Return the sentences to print below the table: why nobody was scored, and findings about the updates."""
+        """Return the sentences to print below the table of scores.
+
+        They say why there are no scores, if there are none, and warn of zero, copied or harmful updates.
+        """
         return [*super()._notes(), *self.findings]
 
 
@@ -130,10 +133,10 @@ class History(PrintableTable, list[dict[str, Any]]):
         self._task = task
 
     def plot(self, metric: str | None = None) -> Axes:
-        """Draw a metric's mean and range over the models, and return matplotlib's axes.
+        """Plot a metric over the task's rounds, as the validators' mean and range, and return matplotlib's axes.
 
         Args:
-            metric: The metric's name, such as `loss`; by default, the most informative one.
+            metric: The metric's name, such as `loss`; if None, one is chosen automatically.
         """
         if self._task is None:
             raise FabricFLError("this history has no task", code="FL-NOTEBOOK-METRIC", remedy="Plot `result.history`.")
@@ -173,7 +176,7 @@ class Result:
     def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any]) -> Result:
         """Build the `Result` for a committed model, reading its task's scores and round history from the ledger.
 
-        `build` is a function that returns the model as an object of its library, such as Keras.
+        `build` is a function that returns the model as a native object, such as a Keras model or a `torch.nn.Module`.
         """
         task, rounds = model.task, ledger.scores(model.task.id).rounds
         settled = [scored.settlement for scored in rounds if scored.settlement is not None]
@@ -248,7 +251,10 @@ def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _read_scores(ledger: FLLedger, task: Task, rounds: Sequence[ScoredRound], openings: Sequence[Opening]) -> Scores:
-    """Return each organisation's contribution and payment in a task, with findings about its updates."""
+    """Return the table of each organisation's contribution and payment in a task, computed from the ledger's records.
+
+    The table also carries warnings, such as about organisations whose updates were zero, copied or harmful.
+    """
     settled = [scored.settlement for scored in rounds if scored.settlement is not None]
     contributed, findings = contributions(task, settled), score_findings(task, settled, openings)
     names = {member.msp_id: member.name for member in ledger.participants()}

@@ -65,7 +65,7 @@ class RoundCaller:
         self._oldest = 0  # the first model within the task's horizon
 
     def report_settled(self, status: TaskStatus) -> None:
-        """Call `on_round` for each model not yet reported whose round is settled, so that its metrics are final."""
+        """Call the user's `on_round` for each new model whose round's payments and metrics are final on the ledger."""
         if status.task.id == self._task:
             self._called = self._called or 0
             self._oldest = status.head.j - status.task.horizon_rounds
@@ -83,9 +83,10 @@ class RoundCaller:
                 _call_on_round(self._on_round, CommittedRound(number, metrics, partial(self._load_model, number)))
 
     def _load_model(self, number: int) -> Any:
-        """Load a committed model for `on_round`. If retention deleted it, raise an error and skip all such old models.
+        """Load the task's committed model with this number, for the user's `on_round` callback.
 
-        Without skipping, the job would wait for each deleted model in turn.
+        Blob stores delete models that are older than the task's `horizon_rounds`. If this model is one of them, raise
+        BlobMissingError and skip the callbacks for all such models, because loading each would wait in vain.
         """
         try:
             return self._load(number)
@@ -110,7 +111,10 @@ class CallerThread:
         self._is_closed = False
 
     def relayed(self, on_round: OnRound) -> OnRound:
-        """Wrap `on_round` so that a job's thread queues the call for the starting thread, and waits for it."""
+        """Wrap the callback `on_round` so that it runs in the user's thread, although a training thread calls it.
+
+        The wrapper queues the call, and blocks until `serve` has run it or this object is closed.
+        """
         require_function(on_round)
 
         def relay(round_: CommittedRound) -> None:

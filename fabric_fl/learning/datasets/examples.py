@@ -200,6 +200,7 @@ def _array_or_rows(values: Any, what: str) -> Any:
 
 
 def _count_non_finite_rows(part: Array) -> int:
+    """Return how many rows of an array contain NaN or infinity."""
     finite = np.isfinite(part)
     return 0 if finite.all() else int(np.count_nonzero(~finite.reshape(len(part), -1).all(axis=1)))
 
@@ -261,4 +262,5 @@ def require_max_examples(count: int, max_examples: int) -> None:
 
 
 def _format_shape(shape: tuple[int | None, ...]) -> str:
+    """Return an array shape as text for error messages, such as `[any, 28, 28]`; None is written as `any`."""
     return "[" + ", ".join("any" if length is None else str(length) for length in shape) + "]"

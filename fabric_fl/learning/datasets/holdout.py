@@ -46,10 +46,10 @@ class HoldoutMemory:
         self._rule = private / ".equal-records"  # No task has such an ID.
 
     def may_divide(self) -> bool:
-        """Return whether duplicate records may be split between training and held-out data.
+        """Return whether identical records may be split, so that some are trained on and the others are held out.
 
-        Splitting is not allowed if an earlier version of fabric-fl, which kept duplicates together, has used this
-        private folder.
+        Earlier releases of fabric-fl never split them. The answer is False if such a release has used the
+        organisation's private folder (its local state on disk), so that records which it held out stay held out.
         """
         try:
             return self._rule.read_bytes() == b"divided"
@@ -57,20 +57,21 @@ class HoldoutMemory:
             return not any(any(self._private.glob(pattern)) for pattern in _EARLIER_WORK)
 
     def begin(self) -> None:
-        """Store, on the first job, whether duplicate records may be split between training and held-out data.
+        """Store in the private folder, once, whether identical records may be split between training and holdout.
 
-        This must happen before the job writes files, which would look like those of an earlier version.
+        Call this before the organisation's first task writes files there. `may_divide` would take these files for the
+        work of an earlier release of fabric-fl, which never split identical records.
         """
         with suppress(OSError):  # The job reports a folder that cannot be written.
             if not self._rule.exists():
                 self._write_private_file(self._rule, b"divided" if self.may_divide() else b"together")
 
     def with_earlier(self, share: float, repetitions: Hashes, held: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
-        """Extend the mask `held` by the duplicate records that earlier splits held out, and store the result.
+        """Return the mask `held` of held-out duplicate records, extended by those that earlier splits held out.
 
-        Only earlier splits with the same holdout fraction `share` count. Duplicates are split between training and
-        held-out data only while the data have few distinct records. That can change as the data grow, which would
-        otherwise move held-out records into training.
+        `repetitions` has a hash for each duplicate record. The hashes of the held-out ones are stored on disk,
+        separately for each holdout fraction `share`. They are needed because the rule for splitting duplicates depends
+        on how common duplicates are, so adding data could otherwise move held-out records into training.
 
         Raises:
             DataError: The private folder cannot be read or written.
@@ -90,6 +91,7 @@ class HoldoutMemory:
         return np.asarray(held | known)
 
     def _write_private_file(self, file: Path, content: bytes) -> None:
+        """Write a file atomically and durably, readable only by its owner, creating the private folder if necessary."""
         self._private.mkdir(parents=True, exist_ok=True, mode=0o700)
         write_atomically(file, content, mode=PRIVATE, durable=True)
 
@@ -137,11 +139,12 @@ class HoldoutFraction:
         return self.by_hashes(np.array(whole, np.uint64), np.array(features, np.uint64))
 
     def by_hashes(self, whole: Hashes, features: Hashes) -> npt.NDArray[np.bool_]:
-        """Return whether each example is held out, from 64-bit hashes of the whole example and of its features.
+        """Return a mask of the examples to hold out: those whose 64-bit hash falls in this fraction of all hashes.
 
-        In data that consist of categories or counts, different people have equal examples. Holding all of these out
-        would remove a whole combination of features and label from training. So in such data, each duplicate is hashed
-        together with its running number.
+        `whole` has a hash of each example, and `features` a hash of its features only. In data that consist of
+        categories or counts, different people have equal examples. Holding all of these out would remove a whole
+        combination of features and label from training. So in such data, each duplicate is hashed together with its
+        running number, and is held out or not independently of the others.
         """
         limit = np.uint64(int(self.value * 2**64))
         held = np.asarray(whole < limit)
@@ -175,11 +178,17 @@ def example_hashes(parts: Iterable[tuple[Array, Array]]) -> Iterator[int]:
 
 
 def _first_64_bits(digest: bytes) -> int:
+    """Return the first eight bytes of a hash as an unsigned big-endian integer."""
     return int.from_bytes(digest[:8], "big")
 
 
 def _has_many_duplicates(whole: Hashes, features: Hashes) -> bool:
-    """Return whether duplicate examples are so common that keeping them on one side would distort the holdout split."""
+    """Return whether identical examples are so common that they should be split between training and held-out data.
+
+    Usually, identical examples are all trained on or all held out. If there are many, that rule would miss the
+    requested holdout fraction, or treat different people as copies. `whole` has a hash of each example, and `features`
+    a hash of its features only.
+    """
     _, first, counts = np.unique(whole, return_index=True, return_counts=True)
     pairs = float(np.square(counts, dtype=np.float64).sum())
     # Large groups leave so few independent draws that the share is off by more than 5 points in 100.

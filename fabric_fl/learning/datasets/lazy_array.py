@@ -94,10 +94,12 @@ def is_lazy_array(values: Any) -> bool:
 
 
 def rows_per_chunk(values: Array | LazyRows, most: int = _CHUNK_BYTES) -> int:
-    """Return the number of rows in a chunk, which is the same for arrays in memory and on disk.
+    """Return how many rows of an array to process at once, so that a chunk stays within a memory limit.
+
+    The number depends only on the shape, so it is the same for arrays in memory and on disk.
 
     Args:
-        values: The rows.
+        values: The array.
         most: Maximum size of a chunk in bytes, as float64.
     """
     row = 8 * int(np.prod(values.shape[1:], dtype=np.int64))
@@ -105,7 +107,7 @@ def rows_per_chunk(values: Array | LazyRows, most: int = _CHUNK_BYTES) -> int:
 
 
 def read_size(values: Array | LazyRows) -> int:
-    """Return how many rows to read at once for training. The number does not affect the result."""
+    """Return how many rows of an array to load per read during training. This affects only speed and memory use."""
     return rows_per_chunk(values, _READ_BYTES)
 
 

@@ -40,7 +40,7 @@ class CohortDifference:
 
     @classmethod
     def of(cls, now: RecordHashes, before: RecordHashes) -> Self:
-        """Match the hashed records of a new and an earlier analysis, and return how their patients differ."""
+        """Match two analyses' hashed records, and return which patients are new, missing or have changed values."""
         common = sorted(now.columns.keys() & before.columns.keys())
         has_patient_numbers = now.has_patient_numbers and before.has_patient_numbers
         if not has_patient_numbers:
@@ -77,9 +77,10 @@ class CohortDifference:
 
 
 def _match_records(now: RecordHashes, before: RecordHashes, common: Sequence[str]) -> npt.NDArray[np.int64]:
-    """Return the index of each record's match in an earlier analysis; -1 if there is none.
+    """Return, for each record of a new analysis, the index of the same record in an earlier analysis; -1 if none.
 
-    Identical records are matched first, then those that differ in one column, then others of the same patient.
+    Records are compared by their hashes in the `common` columns. Identical records are paired first, then those that
+    differ in one column, and then any remaining records with the same patient number.
     """
     pairs = np.full(len(now), -1, np.int64)
     left, right = np.arange(len(now)), np.arange(len(before))
@@ -105,7 +106,10 @@ def _match_records(now: RecordHashes, before: RecordHashes, common: Sequence[str
 
 
 def random_sort_keys(patients: Hashes, seed: int) -> Hashes:
-    """Return a pseudo-random sort key per patient (SplitMix64). Only the organisation knows hashes and seed."""
+    """Return a pseudo-random sort key for each patient hash (SplitMix64), to pick patients for exclusion at random.
+
+    The choice is repeatable, but others cannot predict it, because only the organisation knows the hashes and the seed.
+    """
     mixed = patients ^ np.uint64(seed)
     for shift, factor in ((30, 0xBF58476D1CE4E5B9), (27, 0x94D049BB133111EB)):
         mixed = (mixed ^ (mixed >> np.uint64(shift))) * np.uint64(factor)
@@ -135,7 +139,10 @@ class RecordChoice:
     study: str = ""
 
     def then(self, step: RecordChoice) -> RecordChoice:
-        """Return this selection of records narrowed by a further exclusion `step`, with the counts of both combined."""
+        """Return this selection of records without those that a second selection, `step`, excludes from it.
+
+        The numbers of patients that the two selections exclude are added up.
+        """
         taken = self.taken.copy()
         taken[taken] = step.taken
         return RecordChoice(
@@ -150,7 +157,7 @@ class RecordChoice:
 
     @property
     def why(self) -> str:
-        """Return why some patients are excluded, for the organisation's staff; "" if all are analysed."""
+        """Sentences that tell the organisation's staff why patients are excluded from an analysis; "" if none is."""
         least, sentences = in_words(self.least), []
         if self.waiting:
             wait = "1 new patient waits" if self.waiting == 1 else f"{self.waiting} new patients wait"
@@ -172,7 +179,11 @@ class RecordChoice:
 
 
 def exclusion(difference: CohortDifference, task: str, least: int, draws: Hashes) -> RecordChoice:
-    """Choose the records to leave out of an analysis that differs from an earlier one in too few patients.
+    """Choose records to exclude from an analysis, so that subtracting an earlier one's results exposes no patient.
+
+    This is needed if the two analyses differ in fewer than `least` patients. If the only difference is a few new
+    patients, these are excluded. Otherwise, randomly chosen patients of both analyses are excluded to enlarge the
+    difference.
 
     Args:
         difference: The difference between the two analyses.

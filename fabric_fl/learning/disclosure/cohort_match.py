@@ -42,7 +42,12 @@ class PatientNumbers:
 
 
 def compare_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Verdict:
-    """Judge from hashed patient numbers if two tables hold the same people: half the smaller one's must match."""
+    """Judge from hashed patient numbers (IDs) whether two tables hold the same people.
+
+    The verdict is `SAME_NUMBERS` if at least half of the smaller table's numbers occur in the other table. Otherwise it
+    is `OTHERS` (different people), or `UNKNOWN` if a table has no such numbers or the two use different kinds of
+    number.
+    """
     if now is None or before is None:
         return Verdict.UNKNOWN
     if np.isin(now.hashes, before.hashes).sum() >= _MIN_MATCH_FRACTION * min(len(now.hashes), len(before.hashes)):
@@ -53,11 +58,11 @@ def compare_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -
 def compare_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
     """Judge from the hashed values of their shared columns whether two tables hold the same people.
 
-    The columns are compared all together, and also without any one or two of them.
+    Records are matched on all shared columns, and again with any one or two columns ignored.
 
     The verdict is `SAME` if one of these comparisons matches clearly more records than chance would. It is `OTHERS`
-    only if the mismatch does not depend on a single column, which may just be written differently. Otherwise it is
-    `UNKNOWN`.
+    (different people) only if the records still do not match when any single column is ignored, because one column may
+    just be coded differently. Otherwise it is `UNKNOWN`.
     """
     if not len(now) or not len(before):
         return Verdict.UNKNOWN
@@ -81,9 +86,9 @@ def compare_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
 
 
 def _chance_of_a_match(hashes: Hashes) -> float:
-    """Estimate the probability that an unrelated person's record has the same hash as one of these records by chance.
+    """Estimate the probability that an unrelated person's record equals one of these hashed records by chance.
 
-    The estimate is the share of these records whose hash occurs more than once.
+    The estimate is the fraction of these records whose values, and so whose hash, another of them also has.
     """
     return float(np.mean(_occurrences(hashes[:: 1 + len(hashes) // _SAMPLE], hashes) > 1))
 

@@ -49,7 +49,7 @@ class DifferencingGuard(AnalysisHistory):
         Args:
             study: A text that identifies the analysis.
             read: Hashes of all records, in the columns that the analysis reads.
-            least: The minimum count (`least`) of the analysis's schema.
+            least: Minimum number of patients in which two analyses must differ, from the analysis's schema.
 
         Raises:
             DataError: The organisation cannot take part with this table (FL-DATA-EARLIER).
@@ -94,16 +94,19 @@ class DifferencingGuard(AnalysisHistory):
         compare: bool = True,
         flow: OwnFlow | None = None,
     ) -> bool:
-        """Record an analysis in the history before its first totals are sent. The caller must hold the lock `locked()`.
+        """Add an analysis to the organisation's history of analyses, before its first statistics are sent to others.
+
+        Later analyses are compared with this history to prevent differencing attacks. The caller must hold the lock
+        `locked()`.
 
         Args:
             study: A text that identifies the analysis.
             task: The task's ID.
             read: Hashes of the chosen records.
-            least: The minimum count (`least`) of the analysis's schema.
+            least: Minimum number of patients in which two analyses must differ, from the analysis's schema.
             table: A copy to keep, with which the analysis continues if the organisation's table changes.
             compare: Whether to check the records against earlier analyses again. False if they were chosen while this
-                lock was held, or if their totals were sent already.
+                lock was held, or if their statistics were sent already.
             flow: The organisation's exact counts of analysed and excluded people, which must be the same in all rounds.
 
         Returns:
@@ -117,19 +120,23 @@ class DifferencingGuard(AnalysisHistory):
         return True
 
     def newest(self, study: str) -> PastAnalysis | None:
-        """Return the most recent analysis other than `study`, ignoring those about a different patient population."""
+        """Return the organisation's most recent earlier analysis that may concern the same patients; None if none does.
+
+        `study` identifies the current analysis, which is skipped.
+        """
         return next((each for each in self.others(study) if not self._patients.is_other_population(each)), None)
 
     def number(self, study: str, read: RecordHashes, least: int, tables: Mapping[str, int]) -> int:
-        """Return the version number of the organisation's table, for the check against differencing attacks.
+        """Return a version number for the organisation's table, which rises only when enough patients have changed.
 
-        The number exceeds that of an earlier analysis of the same patients only if each column has at least `least`
-        patients whose value is new or changed.
+        The check against differencing attacks uses it to tell new data from a nearly unchanged table. The number
+        exceeds that of an earlier analysis of the same patients only if each column has at least `least` patients whose
+        value is new or changed.
 
         Args:
             study: A text that identifies the analysis.
             read: Hashes of the chosen records.
-            least: The minimum count (`least`) of the analysis's schema.
+            least: Minimum number of patients in which two analyses must differ, from the analysis's schema.
             tables: The version number with which this organisation joined each task, by task ID. A missing task counts
                 as 1.
         """

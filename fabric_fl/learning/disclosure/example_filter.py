@@ -60,7 +60,8 @@ class ExampleFilter:
         """Make the trainer exclude examples that would enable a differencing attack; return whether any is excluded.
 
         Raises:
-            DataError: The organisation cannot take part with these examples (FL-DATA-EARLIER).
+            DataError: The examples differ so little from an earlier task's that too many would have to be excluded
+                (FL-DATA-EARLIER).
         """
         select = abilities(self._trainer).select
         return select is not None and bool(select(self._allowed_examples_mask))
@@ -77,8 +78,9 @@ class ExampleFilter:
     def _allowed_examples_mask(self, parts: Parts) -> Mask:
         """Return a mask of the examples that the task may train on without enabling a differencing attack.
 
-        A task that has begun keeps its original examples if they are all unchanged. Otherwise the examples are chosen
-        anew, by comparison with the organisation's earlier analyses.
+        If the task is resumed and the examples with which it began are all unchanged, exactly these are selected.
+        Otherwise, examples are excluded until the rest differ from each of the organisation's earlier analyses in
+        enough records or in none. `parts` yields all examples in chunks of (features, labels).
         """
         hasher, patients = self._studies.hasher, Patients()
         if self._table is None or self._terms is None:
@@ -107,8 +109,9 @@ class ExampleFilter:
         return again
 
     def _history_key(self, edition: int) -> str:
-        """Return the key under which this task's training examples are recorded in the history of analyses.
+        """Return the key under which the hashes of this task's training examples are stored in the analysis history.
 
-        `edition` counts from 0, and rises whenever the task goes on after some of its records were changed or removed.
+        A task gets a further entry each time it is resumed after some of its records were changed or removed. `edition`
+        numbers these entries from 0.
         """
         return "\n".join((self._task.id, self._task.architecture, self._task.data or "", str(edition)))

@@ -92,7 +92,7 @@ class AnalysisHistory:
         )
 
     def flow_of(self, task: str) -> OwnFlow | None:
-        """Return how many of the organisation's people an analysis task excluded, and why; None if not recorded."""
+        """Return how many of this organisation's people a task analysed and excluded, and why; None if not recorded."""
         return next((earlier.flow for earlier in self.others() if earlier.task == task), None)
 
     def add(self, study: str, earlier: PastAnalysis, table: Table | None) -> None:
@@ -110,7 +110,9 @@ class AnalysisHistory:
         return next((_load_table(copy) for file in files if (copy := file.with_suffix(_COPY)).exists()), None)
 
     def forget_copies(self, is_running: Callable[[str], bool]) -> None:
-        """Delete the stored copies of the input tables of analyses that have ended, but keep the newest copy.
+        """Delete the stored copies of the tables that finished analyses used, except the most recent copy.
+
+        An analysis keeps such a copy so that it can continue if the organisation's table changes.
 
         Args:
             is_running: Returns whether the task with this ID has not ended.
@@ -128,20 +130,22 @@ class AnalysisHistory:
                 copy.unlink(missing_ok=True)
 
     def forget_patient(self, patient: int, is_running: Callable[[str], bool]) -> tuple[str, ...]:
-        """Erase a patient from the stored analyses by replacing their hashes with random numbers.
+        """Erase a patient from the history of analyses, and return the IDs of the tasks that included them.
 
-        Totals that include this patient were already sent, so an anonymous record must remain for comparing later
-        analyses with these.
+        The patient's rows are deleted from stored copies of tables, and their hashes are replaced by random numbers.
+        Statistics that include this patient were already sent, so an anonymous record must remain for the check against
+        differencing attacks.
 
         Args:
-            patient: The fingerprint of the patient number, as in `Table.groups`.
+            patient: The integer hash of the patient number, as `Table.groups` holds it.
             is_running: Returns whether the task with this ID has not ended.
 
         Returns:
             The task IDs of the stored analyses that included the patient, the newest first.
 
         Raises:
-            DataError: A running analysis has the patient, and keeps its people until it ends (FL-DATA-RUNNING).
+            DataError: A running analysis includes the patient, and must keep its records until it ends
+                (FL-DATA-RUNNING).
         """
         if not self._folder.exists():
             return ()
@@ -177,6 +181,7 @@ class AnalysisHistory:
                     copy.unlink(missing_ok=True)
 
     def _load_cached_analysis(self, file: Path) -> PastAnalysis:
+        """Read an earlier analysis's record hashes and metadata from its file, caching them if the file is small."""
         if file in self._known:
             return self._known[file]
         earlier = _load_past_analysis(file)
@@ -199,17 +204,21 @@ def _study_digest(study: str) -> str:
 
 
 def _by_index(columns: Mapping[str, Array]) -> dict[str, Array]:
-    """Return columns keyed by their index, because a column's name may not be a valid file name in the archive."""
+    """Return a table's columns keyed by position ("0", "1", …), because their names may be invalid in an .npz file."""
     return {str(place): values for place, values in enumerate(columns.values())}
 
 
 def _table_to_arrays(table: Table) -> dict[str, Array]:
+    """Return a table's row numbers, any patient identifiers and its columns as named arrays for an .npz file."""
     groups = {} if table.groups is None else {_PEOPLE: table.groups}
     return {"rows": table.rows, **groups, **_by_index(table.values)}
 
 
 def _with_records_randomised(read: RecordHashes, forgotten: Mask) -> RecordHashes:
-    """Return record hashes in which those of one patient, selected by `forgotten`, are replaced by random numbers."""
+    """Return a copy of hashed records in which one patient's hashes are replaced by random numbers, to erase them.
+
+    The mask `forgotten` selects that patient's records.
+    """
 
     def drawn() -> np.uint64:
         return np.uint64(secrets.randbits(64) | 1)
@@ -221,6 +230,7 @@ def _with_records_randomised(read: RecordHashes, forgotten: Mask) -> RecordHashe
 
 
 def _save_past_analysis(file: Path, earlier: PastAnalysis) -> None:
+    """Write an analysis's record hashes and metadata to an .npz file, for comparing later analyses with it."""
     read = earlier.read
     about: dict[str, Any] = {"v": 1, "task": earlier.task, "least": earlier.least, "columns": list(read.columns)}
     arrays = {_HASHES: np.stack([read.people, *read.columns.values()])}
@@ -249,6 +259,7 @@ def _load_table(file: Path) -> Table:
 
 
 def _load_past_analysis(file: Path) -> PastAnalysis:
+    """Read an earlier analysis's record hashes and metadata from the .npz file that `_save_past_analysis` wrote."""
     about, arrays = _read_npz_with_metadata(file)
     people, *columns = arrays[_HASHES]
     return PastAnalysis(
@@ -262,6 +273,7 @@ def _load_past_analysis(file: Path) -> PastAnalysis:
 
 
 def _write_npz_with_metadata(file: Path, about: Mapping[str, Any], arrays: Mapping[str, Array]) -> None:
+    """Write named arrays and the JSON metadata `about` atomically to an .npz file that only its owner can read."""
     content = io.BytesIO()
     everything: dict[str, Any] = {_ABOUT: np.array(json.dumps(about)), **arrays}
     np.savez(content, **everything)
@@ -269,6 +281,7 @@ def _write_npz_with_metadata(file: Path, about: Mapping[str, Any], arrays: Mappi
 
 
 def _read_npz_with_metadata(file: Path) -> tuple[dict[str, Any], dict[str, Array]]:
+    """Return the JSON metadata and the arrays of an .npz file; raise DataError if it cannot be read."""
     try:
         with np.load(file, allow_pickle=False) as content:
             arrays = {name: content[name] for name in content.files}

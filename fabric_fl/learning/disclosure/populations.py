@@ -76,20 +76,26 @@ class Patients:
 
     @classmethod
     def as_answered(cls, population: Population | None, private: Path, outcome: str = "") -> Self:
-        """Return a `Patients` with the data manager's stored answers about which populations overlap with this one.
+        """Return a `Patients` for a population, with the stored answers on which other populations overlap with it.
 
-        No table is read.
+        A population is a named group of patients that an analysis is about. The answers were given by the person who
+        manages the organisation's data, and are read from the folder `private`. No table is read.
         """
         answers = {} if population is None else _stored_answers(private).get(population.id, {})
         return cls(population, heading(outcome), answers=answers)
 
     @property
     def same_populations(self) -> frozenset[str]:
-        """The IDs of other patient populations that, by the data manager's answers, do or may overlap with this one."""
+        """The IDs of the other patient populations that share, or may share, patients with this analysis's population.
+
+        They come from the answers of the person who manages the organisation's data: every answer but "no" counts.
+        """
         return frozenset(other for other, given in self.answers.items() if given["answer"] != _NO)
 
     def require_answers(self) -> None:
-        """Raise an error if the data manager has yet to say whether these patients overlap with another population.
+        """Raise an error if it is still open whether this analysis shares patients with an earlier one.
+
+        The error carries the questions that the person who manages the organisation's data has to answer.
 
         Raises:
             SamePatientsError: Such a question is unanswered.
@@ -115,7 +121,11 @@ class Patients:
         return earlier.population.id not in {self.population.id, *self.same_populations}
 
     def can_be_subtracted(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
-        """Return whether subtracting an earlier analysis's totals from the new one's could reveal single patients."""
+        """Return whether a new and an earlier analysis may share patients and data, so allowing a differencing attack.
+
+        If so, subtracting one's results from the other's could reveal single patients. `read` has the new analysis's
+        hashed records.
+        """
         if self.is_other_population(earlier):
             return False
         if self._both_name_a_population(earlier) and read.columns.keys() & earlier.read.columns.keys():
@@ -140,14 +150,16 @@ class Patients:
     def are_strangers(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
         """Return whether hashed records show that a new and an earlier analysis are about different people.
 
-        This is always False if both analyses name a population.
+        This is always False if both analyses declare which patient population they are about, because these
+        declarations then decide.
         """
         return not self._both_name_a_population(earlier) and self.verdict(read, earlier) == Verdict.OTHERS
 
     def verdict(self, read: RecordHashes, earlier: PastAnalysis) -> Verdict:
-        """Judge from patient numbers and shared columns whether a new and an earlier analysis cover the same people.
+        """Judge from hashed patient IDs and column values whether a new and an earlier analysis cover the same people.
 
-        If the patient numbers match, the verdict is never that the people are different, whatever the columns show.
+        The columns' verdict counts if they give one, and otherwise that of the patient numbers. But if the patient
+        numbers match, the verdict is never that the people are different.
         """
         numbers = compare_numbers(
             self.numbers or _patient_numbers_in(read), earlier.numbers or _patient_numbers_in(earlier.read)
@@ -158,14 +170,17 @@ class Patients:
         return numbers if columns == Verdict.UNKNOWN else columns
 
     def _both_name_a_population(self, earlier: PastAnalysis) -> bool:
+        """Return whether both the new and an earlier analysis declare which patient population they are about."""
         return self.population is not None and earlier.population is not None
 
 
 def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> Patients:
-    """Return a `Patients` that says how a new analysis's patients overlap with the populations of earlier analyses.
+    """Return what is known about the overlap between a new analysis's patients and those of earlier analyses.
 
-    It holds the data manager's answers, from earlier tasks and from the table's reading options, and the questions
-    about overlap that the data manager has yet to answer. Nothing is written.
+    An analysis may name its population, the group of patients that it is about. If earlier analyses name other
+    populations, the person who manages the organisation's data may have to say whether they overlap. The result holds
+    that person's answers, stored earlier or passed with the table, and the questions that are still open. Nothing is
+    written to disk.
 
     Raises:
         DataError: The table does not fit the schema.
@@ -217,15 +232,16 @@ class Proposal:
 
 
 def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Population]) -> Proposal:
-    """Return the question "Are these patients also in an earlier question?", with a suggested answer if any.
+    """Return a prompt that asks an analyst whether a table's patients were analysed before, with a suggested answer.
 
-    The suggestion comes from comparing the analyst's table with the organisation's earlier analyses.
+    The choices are the named patient populations of earlier tasks, or new patients. The suggestion, if there is one,
+    comes from comparing the table's hashed records with those of the organisation's earlier analyses.
 
     Args:
         table: The analyst's table.
         schema: The schema of the table's columns.
         private: The organisation's private folder.
-        known: The populations of earlier questions, as `ledger.populations.populations_on` returns them.
+        known: The patient populations of earlier tasks, as `ledger.populations.populations_on` returns them.
 
     Raises:
         DataError: The table does not fit the schema.
@@ -255,13 +271,14 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
 
 
 def _is_about_population(earlier: PastAnalysis, population: Population) -> bool:
+    """Return whether an earlier analysis was declared to be about this patient population, comparing their IDs."""
     return earlier.population is not None and earlier.population.id == population.id
 
 
 def _by_population(analyses: Iterable[PastAnalysis]) -> dict[Population, list[PastAnalysis]]:
-    """Group earlier analyses by the patient population that they name, omitting those that name none.
+    """Group earlier analyses by the patient population that each was declared to be about; omit those without one.
 
-    A population is keyed with the name that it has in the newest analysis.
+    Populations are compared by ID. If one was renamed, its key has the name from the first, that is newest, analysis.
     """
     newest: dict[str, Population] = {}
     grouped: dict[Population, list[PastAnalysis]] = {}

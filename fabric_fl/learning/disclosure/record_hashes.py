@@ -43,7 +43,7 @@ class RecordHasher:
         return int.from_bytes(hmac.digest(self._key, message, "sha256")[:8], "little")
 
     def column(self, column: Column, table: Table) -> Hashes:
-        """Return a hash of each record's value in a column; equal values have the same in every analysis."""
+        """Return a keyed hash of each record's value in a column. Equal values get equal hashes in every analysis."""
         values = table.values[column.name]
         kinds, _, _, places = distinct(values)
         words = (_canonical_value(column, value) if value != missing_in(values) else "" for value in kinds.tolist())
@@ -51,7 +51,10 @@ class RecordHasher:
         return np.array([self.of(name, column.kind, word) for word in words], np.uint64)[places]
 
     def patients(self, fingerprints: Integers) -> Hashes:
-        """Return a hash for each fingerprint of a patient number, as `Table.groups` has them; 0 for a missing one."""
+        """Return a keyed hash of each record's patient identifier; 0 for a record without one.
+
+        `fingerprints` are the patient numbers, already hashed to integers, as `Table.groups` holds them.
+        """
         known, places = np.unique(fingerprints, return_inverse=True)
         nobody = missing_in(fingerprints)
         hashes = [0 if each == nobody else self.of("patient", str(each)) for each in known.tolist()]
@@ -59,7 +62,11 @@ class RecordHasher:
 
 
 def _canonical_value(column: Column, value: int) -> str:
-    """Return a text for a value that does not depend on the schema: 62 and 62.0 give the same."""
+    """Return a table cell's value as normalised text for hashing, so that equal values match across analyses.
+
+    `value` is the cell's integer encoding, which depends on the column's decimals or category order. The text does not:
+    62 and 62.0 give the same text.
+    """
     if isinstance(column, Number):
         return str(Decimal(value).scaleb(-column.decimals).normalize())
     if isinstance(column, Category):
@@ -104,14 +111,14 @@ class RecordHashes:
         return RecordHashes({name: hashes[chosen] for name, hashes in self.columns.items()}, self.people[chosen])
 
     def combined_hashes(self, columns: Sequence[str]) -> Hashes:
-        """Return one hash per record, which combines its patient number and its values in these columns."""
+        """Return one hash per record: the sum of the hashes of its patient ID and of its values in these columns."""
         total = self.people.copy()
         for name in columns:
             total += self.columns[name]
         return total
 
     def original_records(self, before: RecordHashes) -> Mask | None:
-        """Return a mask of the records that already existed in `before`, an earlier hashing of the same table.
+        """Return a mask of the records that are also in `before`, the hashes of an earlier state of the same table.
 
         The result is None if the columns differ, or if any of the earlier records has been removed or changed.
         """

@@ -27,10 +27,13 @@ class OwnRules:
     copies: bool = True
 
     def require_least(self, schema: Schema, task: str) -> str:
-        """Check a schema's minimum count. Return a warning if it is below the default and no rule is set, else "".
+        """Check a task's minimum group size, the fewest people that a statistic may describe, against the local rule.
+
+        Return a warning if the organisation has set no minimum and the task's (`schema.least`) is below the default;
+        otherwise "".
 
         Raises:
-            DataError: The minimum count is lower than the organisation allows (FL-DATA-LEAST).
+            DataError: The task's minimum is lower than the organisation allows (FL-DATA-LEAST).
         """
         if schema.least >= (self.least or DEFAULT_MIN_COUNT):
             return ""
@@ -43,10 +46,12 @@ class OwnRules:
         )
 
     def require_max_unique(self, alone: int, task: str) -> None:
-        """Reject an analysis in which more patients have a unique combination of values than the rules allow.
+        """Reject an analysis in which more patients have a unique combination of values than the organisation allows.
+
+        `alone` is the number of such patients, who could be re-identified. The limit is set in participant.json.
 
         Raises:
-            DataError: FL-DATA-ALONE.
+            DataError: There are too many such patients (FL-DATA-ALONE).
         """
         if self.alone is not None and alone > self.alone:
             who = "1 of your patients is" if alone == 1 else f"{alone:,} of your patients are"

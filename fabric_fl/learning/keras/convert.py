@@ -97,10 +97,10 @@ def as_keras_2(text: str) -> str:
 
 
 def task_architecture(text: str) -> str:
-    """Convert the architecture in a creator's file to the task's format, and check it against the allowlist.
+    """Convert a Keras architecture's JSON to the Keras 2.14 format that tasks store, and check its layers are allowed.
 
     Raises:
-        ModelError: The architecture uses something that is not on the allowlist.
+        ModelError: The architecture uses something that is not on the allowlist of layers and settings.
     """
     older = as_keras_2(text)
     check_architecture(older, own=True)
@@ -257,7 +257,7 @@ def _unknown_to_keras_3(layer: str) -> dict[str, Any]:
 
 
 def _in_common_format(layer: dict[str, Any]) -> dict[str, Any]:
-    """Rewrite a layer of Keras 2.14 in a form that both versions read."""
+    """Rewrite a serialised Keras 2.14 layer so that both Keras 2.14 and Keras 3 can load it."""
     name, config = layer["class_name"], dict(layer["config"])
     if name == "BatchNormalization" and isinstance(config.get("axis"), list) and len(config["axis"]) == 1:
         (config["axis"],) = config["axis"]
@@ -296,7 +296,11 @@ def _class_and_config(value: dict[str, Any]) -> tuple[Any, Any]:
 def _drop_unknown_settings(
     config: Mapping[str, Any], unknown: Mapping[str, Any], layer: str, library: str
 ) -> dict[str, Any]:
-    """Return a layer's settings without those that a library does not know."""
+    """Return a Keras layer's configuration without the settings that the target Keras version does not accept.
+
+    `unknown` maps each such setting to its default value. Raise ModelError if the layer has another value, because
+    dropping the setting would then change the model.
+    """
     for name, usual in unknown.items():
         if name in config and usual is not _ANY and config[name] != usual:
             raise _unsupported_error(layer, f"{name}={str(config[name])[:40]}", library)

@@ -78,6 +78,7 @@ class KerasDPSGD:
         _assign_to_variables(variables, trained)
 
     def _single_example_loss(self, trained: Any, others: Any, x: Any, y: Any, weight: Any) -> Any:
+        """Return one example's weighted loss as a pure function of the model's variables, for per-example gradients."""
         answers, _ = self._network.stateless_call(trained, others, x[None], training=False)
         return self._loss(y[None], answers) * weight
 
@@ -119,9 +120,11 @@ def _clipped_sum(rows: list[Array], noise: DPSGD) -> Weights:
 
 
 def _variables_as_arrays(variables: Sequence[Any]) -> list[Array]:
+    """Return the current values of Keras variables as numpy arrays."""
     return [variable.numpy() for variable in variables]
 
 
 def _assign_to_variables(variables: Sequence[Any], weights: Weights) -> None:
+    """Assign one array to each Keras variable, as float32."""
     for variable, array in zip(variables, weights, strict=True):
         variable.assign(array.astype(np.float32))

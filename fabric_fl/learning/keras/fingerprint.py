@@ -47,7 +47,10 @@ def with_fingerprint(architecture: str, model: Any) -> str:
 
 
 def reference_outputs(architecture: str) -> Array:
-    """Return the reference outputs that `with_fingerprint` stored; an empty array if there are none."""
+    """Return the model's outputs for fixed test inputs, as stored in an architecture's JSON; empty if there are none.
+
+    The task's creator stores them with `with_fingerprint`, so that others can check that they build the same model.
+    """
     return np.array(json.loads(architecture).get(_FIELD, {}).get("answers", ()))
 
 

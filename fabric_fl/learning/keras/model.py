@@ -110,8 +110,9 @@ def _layers(model: Any) -> Iterator[Any]:
 
 @contextmanager
 def _only_weight_shapes(shapes: Iterable[tuple[int, ...]]) -> Iterator[None]:
-    """Let this thread create only weights of these shapes, which bounds the memory to a few times their size.
+    """Make Keras raise ModelError in the `with` block if this thread creates a weight whose shape is not in `shapes`.
 
+    This stops an architecture from another organisation from allocating far more memory than the task's weights take.
     Each shape may be used three times, because Keras 3 creates some weights of wrapped layers more than once.
     """
     layer, left, mine = keras_3().layers.Layer, Counter([*shapes] * 3), threading.get_ident()

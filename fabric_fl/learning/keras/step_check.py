@@ -38,17 +38,18 @@ _MODEL_STEPS = ((1, 1), (8, 1), (8, 0))
 def require_same_training(
     model: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any], *, limits: bool
 ) -> None:
-    """Check that a task will train like the user's Keras model, loss and optimizer, by comparing trial steps.
+    """Check that the model, loss and optimizer rebuilt from a task's settings train like the user's Keras originals.
 
-    The user's objects are not changed.
+    Both sets take trial steps on made-up data, and the resulting weights are compared. The user's objects are not
+    changed.
 
     Args:
         model: The user's model.
-        loss: The user's loss, in any form.
-        optimizer: The user's optimizer, in any form; None if there is none.
+        loss: The user's loss, as a name, function or object.
+        optimizer: The user's optimizer, as it was passed to `create_task`; None if there is none.
         described: The task's description of the model.
         fields: The task's fields that describe the optimizer.
-        limits: Whether the task keeps the constraints of weights.
+        limits: Whether the task applies the Keras weight constraints, such as `max_norm`.
 
     Raises:
         ModelError: The weights differ after a step.
@@ -159,6 +160,7 @@ def _unused_copy(optimizer: Any, variables: list[Any]) -> Any:
 
 
 def _without_jit_compilation(optimizer: Any) -> Any:
+    """Turn off a Keras optimizer's JIT compilation, which is too slow for a few trial steps; return the optimizer."""
     optimizer.jit_compile = False  # Compiling two steps would take seconds.
     return optimizer
 

@@ -241,6 +241,7 @@ def _drift_correction(network: Any, task: TrainingTask, model: ModelBlob) -> Ite
 
 
 def _make_keras_loss(name: str) -> Any:
+    """Return the Keras 3 loss object for a task's loss name; raise ModelError if the name is unknown."""
     require_loss(name)
     kind, options = LOSS_CLASSES[name]
     return getattr(keras_3().losses, kind)(**options)

@@ -211,6 +211,7 @@ class _Network:
 
 
 def _serialised_keras_object(module: str, kind: str, config: dict[str, Any]) -> dict[str, Any]:
+    """Return the dict with which Keras's JSON format describes an object of the class `kind` from `module`."""
     return {"module": module, "class_name": kind, "config": config, "registered_name": None}
 
 

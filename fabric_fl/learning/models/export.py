@@ -61,9 +61,10 @@ def to_keras(task: Task, model: ModelBlob) -> Any:
 
 
 def keras_module(task: Task, model: ModelBlob) -> Any:
-    """Return a committed Keras model in the Keras that is installed, compiled with the task's loss.
+    """Return a committed model as a Keras model (Keras 3 if it is installed), compiled with the task's loss.
 
-    A model that takes a table's columns by name is not compiled, because its outputs are not those of the loss.
+    If the task has a table schema, the result is instead an uncompiled `tf.keras` model that takes the columns by name,
+    because its outputs are not in the form that the loss expects.
     """
     if task.data is not None:
         return to_keras(task, model)
@@ -149,18 +150,18 @@ def learning_process(task: Task) -> Any:
 
 
 def learning_process_state(task: Task, process: Any, model: ModelBlob, state: StateBlob | None) -> Any:
-    """Make the state from which a TFF process continues after a committed model.
+    """Return a TensorFlow Federated (TFF) `LearningAlgorithmState` with which to continue training a committed model.
 
-    TFF keeps less than the server step's state: `m` and `v` are rounded to its float32, and the float64 weights `w`
-    have no counterpart beside the model's. TFF also keeps a round counter, with which its Adam and Yogi correct the
-    bias of the first rounds. The validators make no such correction, so the counter is set high enough to disable it.
-    TFF puts FedAdagrad's epsilon under the square root, so it is set to 0.
+    It holds the weights and the server optimizer's state. The moments `m` and `v` are rounded to TFF's float32, and the
+    server optimizer's float64 copy of the weights, `w`, is dropped. TFF also keeps a round counter, with which its Adam
+    and Yogi correct the bias of the first rounds. This project's aggregation makes no such correction, so the counter
+    is set high enough to disable it. TFF puts FedAdagrad's epsilon under the square root, so that epsilon is set to 0.
 
     Args:
         task: The task's record.
         process: The result of `learning_process`.
         model: The weights.
-        state: The server step's state; None before the first step.
+        state: The server optimizer's state; None before the first round.
     """
     learning = libraries().tff.learning
     initial = process.initialize()
@@ -194,7 +195,7 @@ def require_keras(task: Task) -> None:
 
 
 def _initial_server_state(task: Task, model: ModelBlob) -> dict[str, Tensors]:
-    """Return the server step's state before its first step."""
+    """Return the server optimizer's state before the first round, as tensors by name, such as the moment `m`."""
     step = server_step(task.server.to_json())
     started = {name: step.init(array.astype(np.float64)) for name, array in model.tensors.items()}
     return {slot: Tensors({name: blocks[slot] for name, blocks in started.items()}) for slot in step.slots}

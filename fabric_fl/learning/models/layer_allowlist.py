@@ -98,6 +98,7 @@ def check_architecture(text: str, *, own: bool = False) -> dict[str, Any]:
 
 
 def _parse_and_check_architecture(text: str) -> dict[str, Any]:
+    """Parse a Keras architecture's JSON; raise ModelError if it is too long, invalid or not wholly on the allowlist."""
     if len(text.encode()) > MAX_TEXT_BYTES:
         raise _unsafe_model_error(f"its text is longer than {MAX_TEXT_BYTES} bytes", "Build a model of fewer layers.")
     try:
@@ -154,8 +155,10 @@ def _check_object(value: dict[str, Any]) -> None:
 
 
 def _unsafe_model_error(reason: str, remedy: str) -> ModelError:
+    """Return the ModelError (FL-MODEL-UNSAFE) that rejects a Keras architecture for the given reason."""
     return ModelError(f"the model's architecture is rejected: {reason}", code=_UNSAFE, remedy=remedy)
 
 
 def _truncated_repr(value: Any) -> str:
+    """Return the first 80 characters of a value's `repr`, for error messages."""
     return repr(value)[:80]

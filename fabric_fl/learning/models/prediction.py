@@ -27,16 +27,17 @@ logger = logging.getLogger(__name__)
 def predict(
     task: TrainingTask, model: ModelBlob, record: Mapping[str, object], reading: ReadingOptions | None = None
 ) -> dict[str, float]:
-    """Predict the target of one record, whose values are written as in a table.
+    """Predict the target variable for one record, given as raw cell values by column header.
 
     Args:
         task: The task, with its schema.
         model: A model of this task.
-        record: Values by header.
-        reading: The organisation's headers, units and words, if they differ from the schema's.
+        record: The record's values by column header.
+        reading: The organisation's column headers, units and category labels, if they differ from the schema's.
 
     Returns:
-        Probabilities of `yes` and `no` or of the levels by name; a number, in the schema's unit, by the target's name.
+        For a classifier, each class's probability by its name, such as `yes` and `no`. For a numeric target, one entry:
+        the target's name and the predicted value in the schema's unit.
 
     Raises:
         DataError: The task has no schema, or the record does not fit it.
@@ -58,21 +59,21 @@ def predict_table(
     reading: ReadingOptions | None = None,
     usual: ReadingOptions | None = None,
 ) -> tuple[Table, dict[str, Array]]:
-    """Predict the target of each record of a file, a DataFrame or a cursor.
+    """Predict the target variable for each record of a file, a DataFrame or a database cursor.
 
-    Columns that the model does not read do no harm. Each column that the model reads must be present or be named in
-    `reading.absent`: a misspelt header never counts as missing values.
+    Columns that the model does not read are ignored. Each column that the model reads must be present or be named in
+    `reading.absent`, so that a misspelt header raises an error instead of counting as missing values.
 
     Args:
         task: The task, with its schema.
         model: A model of this task.
         data: New records; whether their target is known does not matter.
         reading: Options for reading this table.
-        usual: How the organisation's other tables are read, as far as this one has the same headers.
+        usual: The options for reading the organisation's other tables, applied to columns with the same headers.
 
     Returns:
         The records, and their predictions as in `predict`; NaN if a record lacks a value that the model needs, or has
-        an invalid one. The table's `doubts` name these values.
+        an invalid one. The returned table's `doubts` are warnings that name these values.
 
     Raises:
         DataError: The task has no schema, or the table does not fit it.
@@ -97,9 +98,10 @@ def predict_table(
 
 
 def takes_arrays(task: TrainingTask, records: Any) -> bool:
-    """Return whether `records` is to be taken as raw feature arrays for prediction, instead of as a table.
+    """Return whether the `records` passed for prediction are raw feature arrays, and not a table with named columns.
 
-    This holds if the task has no schema, its kind of model accepts arrays, and `records` is no dict, path or cursor.
+    This holds if the task has no table schema, its kind of model accepts arrays, and `records` is not a dict, a path or
+    a database cursor.
     """
     is_table = isinstance(records, Mapping | str | os.PathLike) or hasattr(records, "fetchmany")
     return task.data is None and not is_table and bool(kind_of(task.kind).arrays)
@@ -124,7 +126,7 @@ def predict_arrays(task: TrainingTask, model: ModelBlob, features: Any, **option
 
 
 def keras_arrays(task: TrainingTask, model: ModelBlob, x: Array) -> Array:
-    """Return a Keras model's outputs for features `[n, …]`. In a stateful model each example starts afresh."""
+    """Return a Keras model's outputs for features `[n, …]`. Stateful recurrent layers are reset for each example."""
     from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3
     from fabric_fl.learning.tff.model import build_keras_model
     from fabric_fl.learning.tff.stateful import without_state
@@ -138,7 +140,8 @@ def prediction_reading(
 ) -> tuple[Schema, ReadingOptions]:
     """Return the schema of the columns that a model needs for predictions, and the options for parsing them.
 
-    The arguments are those of `predict_table`.
+    `data` is the table to predict for, and `reading` has its parsing options. `usual`, the options for the
+    organisation's other tables, supplies defaults.
 
     Raises:
         DataError: The task has no schema.
@@ -175,7 +178,7 @@ def _required_columns(task: TrainingTask, terms: DataSpec) -> Collection[str]:
 
 
 def terms_of_records(task: TrainingTask) -> DataSpec:
-    """Return the task's schema.
+    """Return a task's `DataSpec`: its table schema, and how the columns are turned into model inputs.
 
     Raises:
         DataError: The task has no schema (FL-DATA-TYPE).
@@ -202,12 +205,12 @@ def _schema_for_prediction(task: TrainingTask) -> DataSpec:
 
 
 def mlp_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return an MLP's predictions for a table's records, by name."""
+    """Return an MLP's predictions for a table's records: an array for each class name, or for the target's name."""
     return _name_outputs(terms, probabilities(task, model, terms.inputs(table)))
 
 
 def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return a Keras model's predictions for a table's records, by name."""
+    """Return a Keras model's predictions for a table's records: an array for each class name, or the target's name."""
     from fabric_fl.learning.tff.model import build_keras_model
 
     answers = np.asarray(build_keras_model(task.architecture, model)(terms.inputs(table)), np.float64)
@@ -215,7 +218,7 @@ def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: 
 
 
 def torch_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return a PyTorch module's predictions for a table's records, by name."""
+    """Return a PyTorch module's predictions for a table's records: an array per class name, or the target's name."""
     from fabric_fl.learning.torch.model import module_outputs
 
     return _name_outputs(terms, to_probabilities(task.loss, module_outputs(task, model, terms.inputs(table))))

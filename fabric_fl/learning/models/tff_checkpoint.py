@@ -18,23 +18,25 @@ _SWITCH = "WRAPT_DISABLE_EXTENSIONS"
 
 
 def save_program_state(folder: Path, task: Task, number: int, model: ModelBlob, state: StateBlob | None) -> Path:
-    """Write the state from which a TFF process continues after a committed model; its version is the model's number.
+    """Save a committed model as a TensorFlow Federated (TFF) checkpoint, from which plain TFF can continue training.
 
-    Loading it needs only TFF, and a process over the same model with the same kind of server optimizer.
+    The checkpoint holds the weights and the server optimizer's state, and its version number is `number`. Loading it
+    needs only TFF's `FileProgramStateManager`, and a learning process with the same model and kind of server optimizer.
 
     Args:
-        folder: The state manager's folder. It must be new or empty, so that this state is the newest in it.
+        folder: The folder to write to. It must be new or empty, so that this checkpoint is the newest in it.
         task: The task's record.
         number: The model's number in its task, 0 for the initial one.
         model: The weights.
-        state: The server step's state; None before the first step.
+        state: The server optimizer's state; None before the first round.
 
     Returns:
-        What was written within the folder.
+        The checkpoint's path, `folder/program_state_<number>`.
 
     Raises:
         ModelError: The task's model is not a Keras model.
-        LearningError: The folder holds something, or TensorFlow was loaded here in a way that cannot save.
+        LearningError: The folder is not empty, or this process has already imported `wrapt` with its C extension, with
+            which TensorFlow cannot save the checkpoint.
     """
     require_keras(task)
     _require_new_or_empty_folder(folder)
@@ -47,6 +49,7 @@ def save_program_state(folder: Path, task: Task, number: int, model: ModelBlob, 
 
 
 def _require_new_or_empty_folder(folder: Path) -> None:
+    """Raise LearningError if the export's destination exists and is not an empty folder."""
     if folder.exists() and not (folder.is_dir() and not any(folder.iterdir())):
         raise LearningError(
             f"{folder} already exists and is not an empty folder",
@@ -56,12 +59,13 @@ def _require_new_or_empty_folder(folder: Path) -> None:
 
 
 def _require_savable() -> None:
-    """Load the one form of `wrapt` with which TensorFlow 2.14 can save dictionaries as program state.
+    """Import `wrapt` without its C extension, so that TensorFlow 2.14 can save a TensorFlow Federated checkpoint.
 
-    TensorFlow keeps them in proxies of `wrapt`, and asks each whether it supports a protocol. `typing_extensions`
-    answers by `inspect.getattr_static`, which fails on the proxies that are written in C and not on those in Python.
-    `wrapt` chooses between the two while it is imported, so the switch is set for that moment only: later it would
-    change nothing here, and programs that are started from here would inherit it. Loading needs none of this.
+    Raise LearningError if the extension is already loaded. TensorFlow wraps dictionaries in `wrapt` proxies, which
+    `typing_extensions` examines with `inspect.getattr_static`. That fails on the C proxies, but not on the Python ones.
+
+    `wrapt` reads WRAPT_DISABLE_EXTENSIONS only while it is imported, so the variable is set just for that moment, and
+    child processes do not inherit it. Loading a checkpoint needs none of this.
     """
     if "wrapt" not in sys.modules:
         before = os.environ.get(_SWITCH)

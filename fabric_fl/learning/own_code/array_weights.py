@@ -32,7 +32,10 @@ class ArrayWeights(Weights):
         self._local = {part.name: as_array(part.value) for part in self.parts if part.role is Role.LOCAL}
 
     def load(self, arrays: Sequence[Array]) -> None:
-        """Rebuild the model's nested containers from new values of the shared arrays, keeping the local arrays."""
+        """Rebuild the model's nested lists and dicts with new values for the arrays that are sent in updates.
+
+        Arrays that are never sent, such as integer counters, keep their values.
+        """
         values = self._local | {part.name: array for part, array in zip(self.sent, arrays, strict=True)}
         self.model = _map_leaves(self._template, lambda name, leaf: _array_like(leaf, values[name]))
         leaves = dict(_leaves(self.model))
@@ -82,11 +85,16 @@ def _keyed_children(tree: Any) -> Iterator[tuple[Any, Any]]:
 
 
 def _join_dotted_path(name: str, key: Any) -> str:
+    """Return the path `name.key` of an element in nested containers; only the key if `name` is empty."""
     return f"{name}.{key}" if name else str(key)
 
 
 def _classify_array(name: str, leaf: Any) -> Role:
-    """Return whether a model's array is trained, a running statistic, or local because it holds no floats."""
+    """Return the role of one of a model's arrays: trained weight, running statistic, or local (never sent).
+
+    Integer and boolean arrays are local, and running statistics are recognised by name. Raise ModelError if the value
+    is not an array of real numbers.
+    """
     kind = as_array(leaf).dtype.kind if isinstance(leaf, Number) or hasattr(leaf, "dtype") else "O"
     if kind not in "biuf":
         what = type(leaf).__name__ if kind == "O" else f"an array of {leaf.dtype}"

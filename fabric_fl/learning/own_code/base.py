@@ -143,7 +143,11 @@ class OwnCodeTrainer(ABC):
         return metrics
 
     def _require_proportion(self, name: str, returned: Any, value: float) -> None:
-        """Raise TrainerError unless a metric is a proportion from 0 to 1, which a masked task can round safely."""
+        """Raise TrainerError unless a metric from the user's `evaluate` is a proportion from 0 to 1, and not a count.
+
+        Under secure aggregation, metrics are rounded before publication to hide single held-out records, and the
+        rounding step assumes a proportion.
+        """
         is_count = isinstance(returned.item() if hasattr(returned, "item") else returned, Integral)
         if not 0 <= value <= 1 or (is_count and name != "accuracy"):
             raise TrainerError(
@@ -170,6 +174,7 @@ class OwnCodeTrainer(ABC):
             )
 
     def _no_holdout_error(self) -> DataError:
+        """Return the DataError for an organisation that has no held-out data or no `evaluate` function."""
         return DataError(
             f"{self.site.name} has nothing to evaluate models with",
             code="FL-DATA-HOLDOUT",
@@ -178,4 +183,5 @@ class OwnCodeTrainer(ABC):
 
 
 def _published_metric_names(task: TrainingTask) -> set[str]:
+    """Return the names of the metrics that other organisations see: the loss, the accuracy and those the task lists."""
     return {"loss", "accuracy", *task.metrics}

@@ -123,9 +123,10 @@ class ClientTrainer(OwnCodeTrainer):
         return returned[0], returned[1], returned[2]
 
     def _local_array_at(self, place: int) -> Array:
-        """Return the array at index `place` of a Flower-style client's parameters, one that is never sent in updates.
+        """Return this organisation's value of a model array that is never sent in updates, such as an integer counter.
 
-        On first use, its values come from the task's record, or else from the client's `get_parameters`.
+        `place` is the array's index in the Flower-style client's list of parameters. On first use, the values come from
+        the task on the ledger, or else from the client's `get_parameters`.
         """
         if place not in self._local:
             unsent = self._unsent[place]
@@ -135,9 +136,10 @@ class ClientTrainer(OwnCodeTrainer):
         return self._local[place]
 
     def _parameter_from_client(self, place: int) -> Array:
-        """Return the array at index `place` of the Flower-style client's `get_parameters`.
+        """Call the Flower-style client's `get_parameters`, and return a copy of the array at index `place`.
 
-        This initialises an array that is never sent in updates, if the task's record does not hold its values.
+        This gives the initial value of an array that is never sent in updates, such as an integer counter, if the task
+        on the ledger does not hold it. Raise ModelError if the client has no such array.
         """
         with self.site.calling("get_parameters"):
             own = self._client.get_parameters({}) if hasattr(self._client, "get_parameters") else []

@@ -82,7 +82,10 @@ def _candidate_counts(data: Any) -> list[int]:
 
 
 def _shared_example_counts(group: Any) -> list[int]:
-    """Return the example counts that are possible for every element of a tuple, list or dict."""
+    """Return the numbers of examples that parallel arrays, such as `(x, y)` or a dict of arrays, could all have.
+
+    An element may have several possible counts if it is itself nested. Scalars and None are ignored.
+    """
     first, *others = [_candidate_counts(part) for part in _non_scalar_elements(group)] or [[]]
     return [count for count in first if all(count in counts for counts in others)]
 
@@ -178,7 +181,10 @@ def _rows_of(column: Any, rows: Indices) -> Any:
 
 
 def _holds_columns(data: Any, count: int) -> bool:
-    """Return whether `data` is a container of parallel arrays, such as `(x, y)`, and not a list of examples."""
+    """Return whether `data` is a container of parallel arrays, such as `(x, y)`, and not a list of examples.
+
+    `count` is the number of examples. A list of that length is taken for a list of examples.
+    """
     return _is_tuple_or_mapping(data) or (isinstance(data, list) and len(data) != count)
 
 

@@ -118,6 +118,7 @@ class FitTrainer(OwnCodeTrainer):
 
     @cached_property
     def _held_out_count(self) -> int | None:
+        """The number of held-out examples, counted once; None if they cannot be counted."""
         with seeded(0):
             return count_examples(self._holdout)
 

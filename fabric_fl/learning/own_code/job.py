@@ -47,7 +47,7 @@ class Job:
     def of(cls, task: TrainingTask, seed: int, device: Any = None, **own: Any) -> Self:
         """Build the `job` argument for the user's `fit`, with the task's training settings for the current round.
 
-        `own` has the remaining fields of `Job`, which come from the organisation, such as `data`.
+        Further keyword arguments set the fields of `Job` that differ between organisations, such as `data`.
         """
         settings = settings_of(task.optimizer, task.settings)
         fixed = (task.epochs, float(task.learning_rate), task.batch_size, task.optimizer)
@@ -55,7 +55,10 @@ class Job:
 
 
 def track_reads(job: Job) -> tuple[Job, set[str]]:
-    """Return a stand-in for a job, and a set that collects the names of the attributes that are read from it."""
+    """Return a proxy for the `job` argument of a user's `fit`, and a set that collects the attribute names it reads.
+
+    The caller can thus warn if `fit` never reads `job.data`.
+    """
     read: set[str] = set()
 
     class Watched(Job):
@@ -67,7 +70,7 @@ def track_reads(job: Job) -> tuple[Job, set[str]]:
 
 
 def warn_of_unread_share() -> None:
-    """Warn that the user's `fit` ignores `job.data`, and so may be training on the held-out examples."""
+    """Warn that the user's `fit` did not read its training data from `job.data`, so may train on held-out examples."""
     logger.warning(
         "`fit` does not read `job.data`, so it may train on the share that is held out, which would distort scores and "
         "metrics. Train on `job.data`, or split the data yourself and pass the held-out part as `holdout`"

@@ -93,7 +93,10 @@ def _quiet() -> Iterator[None]:
 
 
 def _classify_keras_weights(model: Any, layers: Sequence[Any]) -> Iterator[Part]:
-    """Yield each weight of a Keras model with its role: trained, frozen, running statistic or local."""
+    """Yield each weight of a Keras model with its role: trained, frozen, running statistic or local.
+
+    Local weights, such as integer counters and the variables of metrics, are never sent to other organisations.
+    """
     trained = {id(variable) for variable in model.trainable_weights}
     of_metrics = {id(variable) for metric in getattr(model, "metrics", ()) for variable in metric.variables}
     # A layer comes after the models that contain it, so the innermost one decides.

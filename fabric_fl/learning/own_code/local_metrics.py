@@ -46,7 +46,10 @@ class LocalMetrics:
         self._append_entry({"model": number, "metrics": metrics})
 
     def note_update(self, number: int) -> None:
-        """Record locally that the user's `fit` changed the weights while training model `number`, for `has_update`."""
+        """Append to the local metrics log that the user's `fit` changed the weights in the round of model `number`.
+
+        `has_update` reads this, to detect a `fit` that never trains.
+        """
         self._append_entry({"update": number})
 
     def has_update(self) -> bool:
@@ -54,7 +57,7 @@ class LocalMetrics:
         return any("update" in entry for entry in self._read_entries())
 
     def note_evaluation(self, digest: str, metrics: Mapping[str, float]) -> None:
-        """Record what `evaluate` has measured of the model with this digest."""
+        """Write to the local log the metrics that the user's `evaluate` returned for the model with this SHA-256."""
         self._append_entry({"digest": digest, "metrics": metrics})
 
     def add_to(self, rows: Collection[dict[str, Any]]) -> None:

@@ -24,18 +24,18 @@ _LISTED = 4096  # numbers of all local arrays together whose initial values the 
 
 
 def weights_of(model: Any) -> ModelDescription:
-    """Describe a model by its weights only, for a task in which each organisation trains with its own code.
+    """Describe a model by its weights only, for a task in which each organisation supplies its own training code.
 
     Args:
         model: A model of Keras 2 or 3; a `torch.nn.Module`; lists and dicts of arrays, also nested; or a function that
             builds one of these. Frozen weights and integer arrays are not averaged. The integer arrays' initial values
-            are stored on the ledger only if the model is a plain list of arrays, as a `client` exchanges them.
+            are stored on the ledger only if the model is a plain list of arrays, as a Flower-style client uses.
 
     Returns:
-        What `create_task` takes as the model.
+        The model's description and initial weights, to pass to `create_task` as its model.
 
     Raises:
-        ModelError: The weights cannot be read, none can change, or one is NaN or infinite.
+        ModelError: The weights cannot be read, none is trainable, or one is NaN or infinite.
     """
     weights = weights_in(model() if is_builder(model) else model)
     if not weights.sent:

@@ -46,7 +46,10 @@ class TorchWeights(Weights):
         self.model.eval()
 
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
-        """Call the user's `fit` on the PyTorch module, and return the trained values of the weights that are sent."""
+        """Call the user's `fit` on the PyTorch module, and return the new values of the weights that updates contain.
+
+        Frozen weights are restored afterwards.
+        """
         self._loop = self._loop or OwnLoop(fit)
         self.model.train()
         frozen = {part.name.rpartition(".")[0] for part in self.parts if part.role is Role.FROZEN}
@@ -82,7 +85,11 @@ def _copy_array_into_tensor(tensor: Any, array: Array) -> None:
 
 
 def _classify_module_tensors(net: Any) -> Iterator[Part]:
-    """Yield each tensor of a PyTorch module with its role: trained, frozen, running statistic, tied or local."""
+    """Yield each tensor of a PyTorch module with its role: trained, frozen, running statistic, tied or local.
+
+    A tied tensor is an earlier one under a second name. A local tensor is an integer or boolean buffer, such as a
+    counter, which is never sent to other organisations.
+    """
     torch, seen = pytorch(), set()
     named = dict(net.named_parameters(remove_duplicate=False))
     # A module that was only used for inference so far may have no parameter that requires gradients.

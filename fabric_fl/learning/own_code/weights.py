@@ -42,6 +42,7 @@ class Part(NamedTuple):
 
     @property
     def shape(self) -> tuple[int, ...]:
+        """The shape of this array of the model; () for a plain number."""
         return tuple(int(length) for length in getattr(self.value, "shape", ()))
 
 
@@ -154,7 +155,10 @@ def without_index(name: str) -> str:
 
 
 def shape_difference(shapes: Sequence[tuple[int, ...]], layout: Layout) -> str:
-    """Return how shapes differ from a task's, as the end of a sentence; empty if they do not."""
+    """Return a phrase for error messages on how the shapes of a model's weights differ from the task's; "" if equal.
+
+    An example is "3 arrays of weights to send, and the task has 4".
+    """
     if len(shapes) != len(layout.shapes):
         return f"{len(shapes)} arrays of weights to send, and the task has {len(layout.shapes)}"
     for name, own, wanted in zip(layout.names, shapes, layout.shapes, strict=True):

@@ -1,4 +1,4 @@
-"""Create and load an organisation's two secret keys.
+"""Create and load an organisation's secret keys for hashing its records and its declared data sets.
 
 One key is for hashing its records and for the random rounding of its statistics. The other is for the digests of the
 data sets that it declares on the ledger.
@@ -20,9 +20,9 @@ _BYTES = 32
 
 
 def own_key(private: Path) -> bytes:
-    """Return the organisation's secret key for its statistics, creating it on the first call.
+    """Return the organisation's secret key for hashing records and rounding statistics, creating it on the first call.
 
-    Secret bytes, random rounding and the hashes of patients are derived from it.
+    The key is stored in the folder `private`. `secret_bytes` also derives its pseudo-random bytes from it.
     """
     return _read_or_create_key(private / "studies" / "key")
 
@@ -41,11 +41,15 @@ def secret_bytes(private: Path, seed: int, count: int) -> npt.NDArray[np.uint8]:
 
 
 def declaring_key(private: Path) -> bytes:
-    """Return the secret key for the digests in an organisation's data declarations. An auditor may be shown it."""
+    """Return the secret key with which an organisation hashes the data sets that it declares on the ledger.
+
+    The key is created on the first call. It serves no other purpose, so an auditor may be given it to check the hashes.
+    """
     return _read_or_create_key(private / "declarations.key")
 
 
 def _read_or_create_key(file: Path) -> bytes:
+    """Return the secret key in a hex file, first creating the file with a random key if it does not exist."""
     if not file.exists():
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_atomically(file, secrets.token_hex(_BYTES), durable=True)

@@ -40,7 +40,10 @@ class BaselineComparison:
 
     @property
     def is_better(self) -> bool:
-        """Whether the model has a lower loss than the baseline. A higher accuracy could be chance."""
+        """Whether the model's held-out loss is lower than that of always making the same prediction.
+
+        Accuracy is not compared, because a higher accuracy could be due to chance.
+        """
         return self.loss < self.guess
 
     def __str__(self) -> str:

@@ -115,9 +115,10 @@ class Clients:
         return clients
 
     def read_again(self, seed: int) -> bool:
-        """Reread the data sets that shuffle or augment, with a round's seed; return whether there were any.
+        """Reread each `tf.data.Dataset` that shuffles or augments, with a round's seed; return whether any was reread.
 
-        Call `fit` first. Nothing is read if the seed is the same as last time.
+        `Clients.fit`, which reads the data for the first time, must have been called. Nothing is read if the seed is
+        the same as last time.
         """
         varying = [name for name in self._names if name in self._datasets and self._datasets[name].can_vary]
         if seed == self._seed or not varying:
@@ -129,9 +130,9 @@ class Clients:
         return True
 
     def warn_of_batches(self, size: int) -> None:
-        """Warn if a local client's `tf.data.Dataset` has a batch size other than the task's `size`.
+        """Warn if one of the organisation's `tf.data.Dataset`s has a batch size other than the task's `size`.
 
-        The batch sizes are known only after `fit` has read the data sets.
+        The batch sizes are known only after `Clients.fit` has read the data sets.
         """
         own = {dataset.batch_size for dataset in self._datasets.values()} - {None, size}
         if own:
@@ -151,7 +152,11 @@ class Clients:
         return side
 
     def _store_client_examples(self, name: str, examples: Examples) -> None:
-        """Store a client's examples, or only their training or held-out part; drop the client if that is empty."""
+        """Store the examples read for a local client, one of the data sets that make up the organisation's data.
+
+        If a holdout fraction is set, only the training or the held-out part is stored, whichever this object
+        represents. The client is removed if that part is empty.
+        """
         kept = examples if self._share is None else examples.split(self._share)[self._is_held_out]
         if kept is None:
             self._names.remove(name)
@@ -159,7 +164,10 @@ class Clients:
             self._read[name] = kept
 
     def _reread_dataset(self, name: str, seed: int) -> Examples | None:
-        """Read a client's data set again with a new seed; None if it can be read only once."""
+        """Read a local client's `tf.data.Dataset` again with a new seed, and return its examples.
+
+        If the data set is now empty because it can be iterated only once, warn and return None.
+        """
         dataset = self._datasets[name]
         try:
             with naming_client(name):

@@ -60,16 +60,19 @@ class Dataset:
             logger.warning("the dataset's %s are not used: only x, y and sample_weight are", ", ".join(unused))
 
     def read(self, seed: int, rank: int, limit: int | None, private: Path | None) -> Examples:
-        """Read the data set once and return its examples. Equal seeds give equal ones, unless Python code draws them.
+        """Iterate over the `tf.data.Dataset` once, and return its examples, in memory or in temporary files.
+
+        Equal seeds give equal examples, unless Python code in the pipeline draws random numbers.
 
         Args:
-            seed: Decides what the dataset draws at random.
+            seed: Seed for the data set's shuffling and other random operations.
             rank: Number of axes of one example's features, which shows whether the dataset has batches.
             limit: Most examples that the task allows; None for any number.
             private: Folder for the examples' files; None for the temporary directory.
 
         Raises:
-            DataError: The dataset is empty, too long, or not made of such examples.
+            DataError: The dataset is empty, too long, or its elements are not features and labels of the expected
+                shape.
         """
         return _store_examples(self._iterate_as_arrays(seed, rank, limit), TrainingFolder(private))
 
@@ -100,7 +103,10 @@ class Dataset:
             ) from error
 
     def _layout(self, rank: int) -> tuple[list[Any], bool]:
-        """Return the keys of features, labels and weights in an element, and whether elements are batches."""
+        """Return where a data set's elements hold features, labels and any weights, and whether elements are batches.
+
+        The first result lists dict keys or tuple indices. `rank` is the number of axes of one example's features.
+        """
         spec = self._spec
         if isinstance(spec, Mapping):
             keys: list[Any] = [key for key in _KEYS if key in spec] if {"x", "y"} <= spec.keys() else []

@@ -152,7 +152,10 @@ class DPSGDRunner:
         return [tf.reshape(gradient, variable.shape) for gradient, variable in zip(sums, variables, strict=True)]
 
     def _of_batches(self, drawn: Any, *data: Any) -> list[Any]:
-        """Sum clipped gradients, float64, with one forward and backward pass per batch."""
+        """Return the float64 sum of the clipped gradients of the records at the indices `drawn`, for DP-SGD.
+
+        The records are processed in batches, with one forward and backward pass per batch.
+        """
         tf = tensorflow()
         total = [tf.zeros(variable.shape, tf.float64) for variable in self._update.trained]
 
@@ -165,7 +168,10 @@ class DPSGDRunner:
         return batches
 
     def _of_batch(self, examples: Sequence[Any]) -> list[Any]:
-        """Sum one batch's clipped gradients, from each layer's inputs and the gradients of its outputs."""
+        """Return the sum of a batch's clipped per-record gradients for DP-SGD, without building each record's gradient.
+
+        The norms and the sum are computed from each layer's inputs and the gradients of its outputs.
+        """
         tf = tensorflow()
         with tf.GradientTape(watch_accessed_variables=False) as tape, _recording_layers(self._kernels, tape) as passed:
             loss, _ = self._update.forward(examples, training=False)
@@ -200,7 +206,8 @@ def kernel_layers(keras_model: Any) -> list[Any]:
     """Return a Keras model's trainable layers if DP-SGD can clip their gradients in one pass per batch; otherwise [].
 
     This requires that they are all dense layers or convolutions, that each is called once, and that the model adds no
-    regularisation term to the loss.
+    regularisation term to the loss. Also, every layer, trainable or not, must be of a type that treats each record
+    separately (`PER_RECORD_LAYERS`).
     """
     layers = [layer for layer in keras_model.layers if layer.trainable_variables]
     is_per_record = all(type(layer).__name__ in PER_RECORD_LAYERS for layer in keras_model.layers)

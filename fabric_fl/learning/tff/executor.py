@@ -51,7 +51,7 @@ class Executor:
         self._task, self._model, self._spec = task, keras_model, tuple(spec)
 
     def _use_scratch_folder(self, folder: TrainingFolder) -> None:
-        """Write checkpoints to this scratch folder from now on, and have `close` remove it."""
+        """Use this temporary folder for the files that pass weights and data to TFF's executor; `close` deletes it."""
         self._folder = folder.path
         self._written.clear()
         self.close = weakref.finalize(self, folder.remove)
@@ -96,7 +96,10 @@ class Executor:
         return deltas
 
     def _data_of(self, index: int, client: Client) -> str:
-        """Return the path of the checkpoint with a client's data, writing it first if the data are new."""
+        """Return the path of the checkpoint file from which TFF's executor process reads a local client's examples.
+
+        The file is written first, unless it already holds these examples.
+        """
         path = str(self._folder / f"data{index}")
         if self._written.get(index) is not client.data:
             assert isinstance(client.data, tuple)  # streamed ones train in this process
@@ -164,12 +167,14 @@ def _import_traced(traced: Any, arguments: Sequence[Any]) -> Any:
 
 
 def _save_checkpoint(prefix: Any, arrays: Sequence[Any]) -> Any:
+    """Write arrays to a TensorFlow checkpoint at the path `prefix`, named by position; return the save operation."""
     names = [str(index) for index in range(len(arrays))]
     raw_ops = tensorflow().raw_ops
     return raw_ops.SaveV2(prefix=prefix, tensor_names=names, shape_and_slices=[""] * len(arrays), tensors=list(arrays))
 
 
 def _restore_checkpoint(prefix: Any, dtypes: Sequence[Any]) -> Any:
+    """Return the tensors, of the given types, that `_save_checkpoint` wrote to the path `prefix`."""
     names = [str(index) for index in range(len(dtypes))]
     raw_ops = tensorflow().raw_ops
     return raw_ops.RestoreV2(prefix=prefix, tensor_names=names, shape_and_slices=[""] * len(dtypes), dtypes=dtypes)

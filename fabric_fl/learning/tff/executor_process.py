@@ -92,10 +92,10 @@ def _compile_once(computation: Any) -> Any:
 
 @lru_cache(maxsize=8)
 def _compiled_quietly(computation: Any) -> Any:
-    """Compile a computation as TFF does, but tell its graph optimizer that the device is the CPU.
+    """Compile a TensorFlow Federated computation without TensorFlow's messages about searching for devices.
 
-    Otherwise the optimizer looks for devices each time, and reports that on standard error. What the program compiles
-    in other threads meanwhile is optimised as usual.
+    TensorFlow's graph optimizer (Grappler) is told that the only device is the CPU. Otherwise it would search each
+    time, and report that on standard error. Compilations in other threads are not affected.
     """
     caller = federated("core.environments.tensorflow_backend.graph_optimizations")
     device = import_module("tensorflow.core.protobuf.device_properties_pb2").NamedDevice(
@@ -160,6 +160,7 @@ def _start_executor_process() -> grpc.Channel:
 
 
 def _stop_executor_process() -> None:
+    """End the child process that runs TensorFlow Federated's executor, if one was started."""
     global _worker  # noqa: PLW0603
     if _worker is not None:
         child_process.end(_worker)

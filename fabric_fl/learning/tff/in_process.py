@@ -188,6 +188,7 @@ class InProcess:
         return totals
 
     def _assign_model_weights(self, weights: Sequence[Array]) -> None:
+        """Assign the given arrays to the Keras model's weight variables, in order."""
         tf = tensorflow()
         for variable, array in zip(self._weights, weights, strict=True):
             # Keras's assign does more, which takes as long again
@@ -211,7 +212,7 @@ class InProcess:
 
 
 def _batches(x: Array, y: Array, size: int) -> Iterator[tuple[int, tuple[Any, Any]]]:
-    """Yield how many examples each batch has, and its features and labels as tensors."""
+    """Split features and labels into consecutive batches; yield (batch length, (features, labels)) as tensors."""
     tf = tensorflow()
     for start in range(0, len(x), size):
         features = x[start : start + size]

@@ -24,11 +24,15 @@ _loading: set[str] = set()
 
 
 def postpone(*names: str, running: Running) -> None:
-    """Register packages without executing them. Each is executed when an attribute other than a submodule is read.
+    """Put packages into `sys.modules` for lazy import, without running their `__init__.py`.
+
+    A package's code runs when an attribute other than a submodule is first read, so that its submodules can be imported
+    without the cost of the whole package.
 
     Args:
-        names: Package names, the outermost first. Nothing happens if that one is already imported or is missing.
-        running: Called with a package; returns the context in which it is executed.
+        names: Package names, the top-level package first. Nothing happens if that package is already imported or is
+            missing.
+        running: Called with a package; returns the context manager in which the package's code will run.
     """
     if names[0] in sys.modules or find_spec(names[0]) is None:
         return
@@ -44,7 +48,10 @@ def postpone(*names: str, running: Running) -> None:
 
 
 def _lazy_attribute(package: ModuleType, running: Running, name: str) -> Any:
-    """Return a submodule of a package, or else execute the package and return its attribute."""
+    """Return an attribute of a lazily imported package; this serves as the package's `__getattr__`.
+
+    A submodule is imported by itself. For any other name, the package's `__init__.py` is run first.
+    """
     own = f"{package.__name__}.{name}"
     if name.startswith("__") and name not in _DUNDERS_THAT_LOAD:
         raise AttributeError(f"module {package.__name__!r} has no attribute {name!r}")

@@ -161,6 +161,7 @@ def paired_weights(model: Any, rebuilt: Any) -> dict[str, tuple[Any, Any]]:
 
 
 def _weight_name(variable: Any) -> str:
+    """Return a Keras variable's full name: its `path` in Keras 3, and its `name` in Keras 2."""
     return str(getattr(variable, "path", variable.name))  # Keras 3 has paths
 
 
@@ -268,6 +269,7 @@ def as_tff_model(keras_model: Any, loss: str, input_spec: Any) -> Any:
 
 
 def _keras_model_from_json(architecture: str) -> Any:
+    """Build a `tf.keras` model from JSON; raise ModelError unless it has weights, one input and one output."""
     try:
         with quiet():
             model = tensorflow().keras.models.model_from_json(architecture)

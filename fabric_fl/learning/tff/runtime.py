@@ -58,11 +58,11 @@ def libraries() -> Libraries:
 
 
 def _keep_logging_unconfigured() -> None:
-    """Stop TFF's messages from configuring the program's logging, as absl does even for those that it then drops.
+    """Patch `absl.logging` so that messages from TensorFlow and TensorFlow Federated do not set up the root logger.
 
-    If absl configured logging, every later warning would begin with `WARNING:` and a logger's name, and the program's
-    own `basicConfig` would fail. The program's own messages take absl's usual way, and so do TFF's if the program has
-    asked for more of them.
+    absl adds a handler to the root logger even for a message that it then drops. Every later warning would then begin
+    with `WARNING:` and a logger's name, and the application's `logging.basicConfig` would have no effect. absl behaves
+    as usual for other callers, and if the application has configured logging or enabled absl's INFO messages.
     """
     absl = importlib.import_module("absl.logging")
     log, logger = absl.log, absl.get_absl_logger()
@@ -180,6 +180,7 @@ def require_installed() -> None:
 
 
 def _tff_not_installed_error(why: str) -> LearningUnavailableError:
+    """Return the error that says why TensorFlow Federated counts as not installed, and how to install it."""
     return LearningUnavailableError(
         f"TensorFlow Federated is not installed here ({why}).",
         remedy=f"Install it in a separate environment: {install_command('tff')}",
@@ -215,7 +216,10 @@ def end_workers() -> None:
 
 @contextmanager
 def _importing_tff_package(package: ModuleType) -> Iterator[None]:
-    """Silence the `with` block that imports a TFF package. After the top-level one, have its executor end at exit."""
+    """Suppress warnings while the `with` block imports a package of TensorFlow Federated (TFF).
+
+    If it is TFF's top-level package, also register an `atexit` handler that stops TFF's executor.
+    """
     with importing():
         yield
     if package.__name__ == _FEDERATED:
@@ -223,7 +227,10 @@ def _importing_tff_package(package: ModuleType) -> Iterator[None]:
 
 
 def _release_executor(tff: Any) -> None:
-    """Let TFF end its executor while it still can: later in the interpreter's exit its finalizer fails."""
+    """Stop TensorFlow Federated's executor and worker processes; registered with `atexit`.
+
+    Otherwise the executor's finaliser would run later in the interpreter's shutdown, where it fails.
+    """
     end_workers()
     framework = tff.framework
     nothing = framework.ResourceManagingExecutorFactory(lambda _: None)

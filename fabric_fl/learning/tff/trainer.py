@@ -73,10 +73,11 @@ _building = threading.Lock()
 
 
 def _shared_if_possible(task: TrainingTask, model: ModelBlob) -> _TaskModel:
-    """Return the task's Keras model, from a cache for all trainers in this process if TFF's executor can train it.
+    """Build the task's Keras model, or reuse the one that another trainer in this process has built.
 
-    Caching saves tracing the model, which takes longer than many rounds of scoring. A model that is trained in this
-    process instead is not cached, because each trainer then needs separate variables.
+    Reuse saves tracing the model, which takes longer than many rounds of scoring. Only models that TensorFlow
+    Federated's executor process can train are shared. Others are trained in this process, where each trainer needs
+    separate variables.
     """
     with _building:
         built = _shared.get((task.setup, model.layout)) or _TaskModel(task, model)
@@ -285,7 +286,10 @@ class TFFTrainer(BaseTrainer):
         return self._prepared
 
     def _for_round(self, task: TrainingTask, model: ModelBlob, seed: int) -> _Prepared:
-        """Return the prepared model and data for one round: its learning rate set, and varying data sets reread."""
+        """Return the Keras model, training runner and data, ready for a round of local training.
+
+        The round's learning rate is set, and data sets that shuffle or augment are read again with `seed`.
+        """
         prepared = self._prepare(task, model)
         prepared.work.begin(task)
         if self._data.read_again(seed):
@@ -325,7 +329,10 @@ class TFFTrainer(BaseTrainer):
 def _as_tensors(
     clients: Mapping[str, Examples], interface: Interface, *, streamed: bool, for_executor: bool
 ) -> _Tensors:
-    """Return, by local client, its examples and their conversion for training: tensors, numpy arrays or a stream."""
+    """Return, by local client's name, a pair: its examples, and the same data in the model's types and shapes.
+
+    The second item is a `Streamed` reader if `streamed`, else numpy arrays if `for_executor`, and otherwise tensors.
+    """
     tensors: dict[str, tuple[Examples, tuple[Any, ...] | Streamed]] = {}
     for name, examples in clients.items():
         with naming_client(name):

@@ -68,7 +68,11 @@ class Penalty:
             )
 
     def note_step(self, optimizer: Any) -> None:
-        """Under SCAFFOLD, record the learning rate of a step in the user's `fit`, or that it is not plain SGD."""
+        """Record an optimizer step of the user's `fit`, so that `misuse` can check SCAFFOLD's requirements.
+
+        A plain SGD step adds its learning rate to a total per parameter. Another optimizer, or momentum, is noted as a
+        violation. Nothing is recorded unless the task uses SCAFFOLD.
+        """
         for group in optimizer.param_groups if self._task.correction is not None else ():
             for part in self._ids.intersection(map(id, group["params"])):
                 if not isinstance(optimizer, pytorch().optim.SGD):
@@ -79,14 +83,18 @@ class Penalty:
                     self._rates[part] += float(group["lr"])
 
     def note_copy(self) -> None:
-        """Note, when the user's `fit` returns another module, whether it left the original module untrained."""
+        """Record whether the module passed to the user's `fit` is unchanged; called when `fit` returns another module.
+
+        If it is unchanged, `fit` trained a copy, on which FedProx's or SCAFFOLD's loss term has no effect. `misuse`
+        reports that.
+        """
         self._was_untrained = not self._have_weights_changed()
 
     def misuse(self, examples: int) -> TrainerError | None:
         """Return an error if the user's `fit` trained in a way that breaks FedProx or SCAFFOLD; otherwise None.
 
-        SCAFFOLD divides updates by the number of steps and the learning rate that follow from the task's settings. So
-        every organisation's `fit` has to keep to these settings.
+        Both are broken if `fit` trains a copy of the module. SCAFFOLD also divides updates by the number of steps and
+        the learning rate in the task's settings, so `fit` must use plain SGD and must not greatly exceed their product.
         """
         task = self._task
         if self._was_untrained and self._have_weights_changed():
@@ -163,9 +171,11 @@ class OwnLoop:
             _take_weights(net, returned)
 
     def _forget_recreated_optimizers(self, stepped: list[Any]) -> None:
-        """Keep the saved start state only of optimizers that the user's `fit` reuses across rounds.
+        """Drop the saved initial states of optimizers and schedulers that the user's `fit` creates anew in each round.
 
-        Warn if a learning rate schedule is reused too, because a restart would reset it.
+        These states serve to reset the optimizers that `fit` reuses, if the first round is trained again. `stepped`
+        lists the optimizers that took a step in this round. Warn if a learning rate scheduler is reused, because
+        restarting the program would reset it.
         """
         self._is_checked = True
         self._at_start = [
@@ -181,7 +191,10 @@ class OwnLoop:
 
 
 def _with_schedules(optimizer: Any) -> list[Any]:
-    """Return a PyTorch optimizer and its learning rate schedulers, which are found through the garbage collector."""
+    """Return a list of a PyTorch optimizer and the learning rate schedulers that are attached to it.
+
+    An optimizer has no reference to its schedulers, so they are searched for among all live objects.
+    """
     if "initial_lr" not in optimizer.param_groups[0]:
         return [optimizer]
     kind = pytorch().optim.lr_scheduler.LRScheduler

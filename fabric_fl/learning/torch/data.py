@@ -110,8 +110,8 @@ class TorchData:
     def parts(self) -> Iterator[tuple[Array, Array]]:
         """Yield all examples in order, as chunks of (features, labels), so that they can be hashed.
 
-        An example from a `Dataset` or `DataLoader` is yielded as one row with the bytes of all its tensors, and the
-        label 0.
+        An example from a `Dataset` or `DataLoader` may have any structure. So it is yielded as a chunk of one row that
+        holds the raw bytes of all its tensors, with a dummy label of 0.
         """
         if self._examples is not None:
             yield from self._examples.parts()

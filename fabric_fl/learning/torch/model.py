@@ -118,7 +118,10 @@ class TaskModule:
         return [part.detach().to("cpu", pytorch().float32, copy=True).numpy() for _, part in self.parts()]
 
     def load(self, model: ModelBlob) -> None:
-        """Load a model's weights, and reset the buffers that training changes but that are not sent."""
+        """Copy a global model's weights into the PyTorch module.
+
+        Buffers that training changes but updates do not contain, such as counters, are reset to their initial values.
+        """
         torch = pytorch()
         with torch.no_grad():
             for name, buffer in self.net.named_buffers():
@@ -166,11 +169,14 @@ class TaskModule:
                 yield name, part
 
     def digest(self, *, with_replaced: bool = False) -> str:
-        """Return the SHA-256 of the frozen tensors: for each, `name dtype [shape]`, a line feed and its bytes.
+        """Return the SHA-256 of the module's frozen tensors, to check that all organisations have the same ones.
+
+        Each tensor contributes `name dtype [shape]`, a line feed and its bytes.
 
         Args:
-            with_replaced: Include layers that peft has replaced by a trained copy, as earlier versions did. Such layers
-                are never used, and those of a new output head have random weights.
+            with_replaced: Also hash the original layers that the PEFT library has replaced by a trainable copy, as
+                earlier releases of fabric-fl did. Such layers are never used, and those of a new output head have
+                random weights.
         """
         torch = pytorch()
         known = hashlib.sha256()
@@ -266,16 +272,16 @@ def _accepts(net: Any, /, *inputs: Any, **named: Any) -> bool:
 
 
 def _precision(net: Any) -> Any:
-    """Return float64 for a module that is wholly of that type, and float32 for any other."""
+    """Return `torch.float64` if all of a PyTorch module's parameters have that type, and otherwise `torch.float32`."""
     torch = pytorch()
     return torch.float64 if {part.dtype for part in net.parameters()} == {torch.float64} else torch.float32
 
 
 def trained_patterns(net: Any) -> tuple[str, ...]:
-    """Return glob patterns that match the parameters which require gradients, for the task's list `trained`.
+    """Return glob patterns for the names of a PyTorch module's trainable parameters, to store in a task as `trained`.
 
-    The result is empty if the task needs no list: all parameters are trained, or only the LoRA adapters are. A module
-    that is wholly frozen also gives an empty result.
+    The result is empty if the default applies: all parameters are trained, or only the LoRA adapters are. A module that
+    is wholly frozen also gives an empty result.
     """
     named = dict(unwrapped(net).named_parameters())
     plain = {_own_name(name): part.requires_grad for name, part in named.items() if "lora_" not in name}

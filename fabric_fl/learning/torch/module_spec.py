@@ -196,6 +196,7 @@ def require_same_module(recipe: Recipe, frozen: str, outputs: Array) -> None:
 
 
 def _parse_input_shape(shape: Any) -> tuple[int, ...]:
+    """Return a model's input shape, a JSON list, as a tuple; raise ValueError if it is invalid or too large."""
     if not isinstance(shape, list) or not all(type(size) is int and 1 <= size <= 1 << 20 for size in shape):
         raise ValueError(f"its input has the shape {str(shape)[:80]}")
     if np.prod(shape, dtype=np.float64) > 1 << 28:
@@ -204,7 +205,10 @@ def _parse_input_shape(shape: Any) -> tuple[int, ...]:
 
 
 def _require_plain(value: Any) -> None:
-    """Reject text arguments that could be a path or a URL, because some factories would load it."""
+    """Raise ModelError if an argument for the function that builds a task's model could be a path or a URL.
+
+    Some such functions would load it. Every string, at any depth, must be a short word of letters, digits, _ and -.
+    """
     if isinstance(value, Mapping):
         for name, inner in value.items():
             _require_plain(str(name))
@@ -222,6 +226,7 @@ def _require_plain(value: Any) -> None:
 
 
 def _require_valid_lora_options(lora: Any) -> None:
+    """Raise ModelError unless a task's LoRA options have `r` and `target_modules`, and only known keys and types."""
     if not isinstance(lora, Mapping) or not {"r", "target_modules"} <= set(lora) <= set(_LORA):
         raise ModelError(
             "adapters take r and target_modules, and may take lora_alpha, lora_dropout and use_rslora",

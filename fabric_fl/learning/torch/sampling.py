@@ -30,7 +30,11 @@ class Sampled(NamedTuple):
 
 
 def sampled_examples(loader: Any) -> Sampled:
-    """Return the examples that a `DataLoader`'s sampler can draw, with their probabilities and draws per epoch."""
+    """Return the subset of a `DataLoader`'s data that its sampler can draw, so that training can imitate the sampler.
+
+    For a sampler that draws at random with replacement or weights, or only some examples, the result also has each
+    example's probability and the number of draws per epoch.
+    """
     data, dataset = pytorch().utils.data, loader.dataset
     is_usual = loader.batch_sampler is None or type(loader.batch_sampler) is data.BatchSampler
     sampler = loader.batch_sampler.sampler if is_usual and loader.batch_sampler is not None else loader.sampler

@@ -27,14 +27,15 @@ logger = logging.getLogger(__name__)
 def require_same_training(
     net: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any]
 ) -> None:
-    """Check that a task will train like the user's PyTorch module, loss and optimizer, by comparing trial steps.
+    """Check that the module, loss and optimizer rebuilt from a task's settings train like the user's PyTorch ones.
 
-    The user's objects are not changed.
+    Both sets take trial steps on made-up data, and the resulting weights are compared. The user's objects are not
+    changed.
 
     Args:
         net: The user's module.
-        loss: The user's loss, in any form.
-        optimizer: The user's optimizer, in any form; None if there is none.
+        loss: The user's loss, as a name or an object.
+        optimizer: The user's optimizer, as it was passed to `create_task`; None if there is none.
         described: The task's description of the module.
         fields: The task's fields that describe the optimizer.
 
@@ -107,6 +108,7 @@ def _restoring_module_state(net: Any, trained: Sequence[Any]) -> Iterator[None]:
 
 
 def _tensors_as_arrays(parts: Sequence[Any]) -> list[Array]:
+    """Return float32 numpy copies of PyTorch tensors."""
     return [part.detach().to("cpu", pytorch().float32, copy=True).numpy() for part in parts]
 
 

@@ -171,7 +171,11 @@ class TorchTrainer(BaseTrainer):
 
     @contextmanager
     def together(self, name: str) -> Iterator[bool]:
-        """Train with all ranks that `torchrun` has started; yield whether this one sends the transactions."""
+        """Train data-parallel across all `torchrun` processes in the `with` block; yield whether this one is rank 0.
+
+        Only rank 0 submits transactions to the ledger. In the other processes, entering the block trains each round
+        that rank 0 broadcasts, until rank 0 leaves the block. A process that trains by itself gets True.
+        """
         ranks = rank_group_for(name) if self._ranks is None else None  # A task may take part in others on its way.
         if ranks is None:
             yield True
@@ -195,7 +199,7 @@ class TorchTrainer(BaseTrainer):
         """Return a model's prediction for each held-out example, and the labels.
 
         Raises:
-            DataError: There is no holdout, or the loss is the trainer's own (FL-DATA-HOLDOUT).
+            DataError: There is no holdout, or the task uses a user-supplied loss function (FL-DATA-HOLDOUT).
         """
         if task.loss == OWN:
             raise DataError("with a custom loss, predictions cannot be compared with labels", code="FL-DATA-HOLDOUT")
@@ -331,7 +335,11 @@ class TorchTrainer(BaseTrainer):
                 now[name].copy_(part)
 
     def _check_weights_and_sampler(self, task: TrainingTask) -> None:
-        """Reject example or class weights that training would ignore, and a sampler that it cannot imitate."""
+        """Raise DataError for sample weights, class weights or a `DataLoader` sampler that training could not honour.
+
+        Weights need the built-in training loop and loss, without DP-SGD. The built-in loop cannot reproduce a custom
+        sampler that repeats examples.
+        """
         has_weights = self._data.weights is not None or self._class_weight is not None
         if has_weights and (self._fit is not None or task.loss == OWN or task.privacy is not None):
             raise DataError(
@@ -362,7 +370,7 @@ class TorchTrainer(BaseTrainer):
                 )
 
     def _weights(self, labels: Any, weights: Array | None) -> Any:
-        """Return how much each example of a batch counts, by its own weight and its class; None if all count 1."""
+        """Return each example's weight in a batch's loss, sample weight times class weight; None if neither is set."""
         if self._class_weight is not None:
             if labels.numel() > len(labels) and not labels.is_floating_point():
                 message, remedy = "class_weight needs one class for each example", "Weight them in your own `loss`."
@@ -497,10 +505,13 @@ def _labels_like(outputs: Any, labels: Array, loss: str) -> Array:
 
 
 def _compare_classes(named: tuple[str, ...], own: tuple[str, ...], outputs: int) -> None:
-    """Check that a data set numbers its classes as the task does; torchvision numbers the folders that it finds.
+    """Check that a data set's class names have the same order, and so the same label numbers, as the task's.
+
+    torchvision numbers the class folders that it finds, so a missing folder shifts the labels. If the task names no
+    classes, only warn if the number of classes differs from the model's.
 
     Args:
-        named: The task's classes; empty where it does not name them.
+        named: The task's class names; empty if it does not name them.
         own: The data set's class names; empty if it has none.
         outputs: Number of the model's classes.
 

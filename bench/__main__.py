@@ -121,7 +121,10 @@ def _measure_rounds_of_size(
 
 
 def scoring() -> list[Result]:
-    """Measure the share of a round that scoring by merit takes, with eight organisations and a model of 1 MB."""
+    """Measure the fraction of a round's time that validators spend scoring updates, with eight organisations.
+
+    The model has 1 MB, and the task uses the scoring rule named `merit`.
+    """
     (size,) = (size for size in SIZES if size.label == "1 MB")
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
         folder = Path(temporary)
@@ -150,6 +153,7 @@ def _round_time_ratio(name: str, timing: Timing, in_memory: list[float], target:
 
 
 def _measure_commit_latency(ledger: FLLedger) -> Result:
+    """Measure the median time from submitting a transaction to its commit, in milliseconds."""
     _print_progress("submit to commit")
     note = f"one transaction from submit to commit, median of {TRANSACTIONS}"
     return Result("submit to commit", 1000 * median(fabric.latencies(ledger, TRANSACTIONS)), unit="ms", note=note)
@@ -179,6 +183,7 @@ PARTS: Mapping[str, Callable[[], list[Result]]] = {
 
 
 def _print_progress(what: str) -> None:
+    """Print to stderr which benchmark is being measured."""
     print(f"measuring {what} …", file=sys.stderr, flush=True)
 
 

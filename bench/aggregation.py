@@ -113,11 +113,15 @@ def _measure_quantisation() -> Result:
 
 
 def _median_of_each_figure(runs: Sequence[dict[str, float]]) -> dict[str, float]:
+    """Return the median of each named measurement over repeated benchmark runs."""
     return {name: median(run[name] for run in runs) for name in runs[0]}
 
 
 def _measure_in_subprocess(what: str, size: int, round_: RoundInputs | None, *, cores: int) -> dict[str, float]:
-    """Run the measurement `what` in a subprocess limited to `cores` CPU cores, and return its figures by name."""
+    """Run one aggregation benchmark in a subprocess limited to `cores` CPU cores, and return its measurements by name.
+
+    `what` names the function of this module to run: `sums`, `writing`, `memory` or `quantising`.
+    """
     command = [sys.executable, "-m", "bench.aggregation", what, str(size), str(cores)]
     environment = {**os.environ, **worker.ENVIRONMENT}  # as in the aggregation worker
     given = json.dumps(None if round_ is None else messages.inputs_to_json(round_))
@@ -127,7 +131,7 @@ def _measure_in_subprocess(what: str, size: int, round_: RoundInputs | None, *, 
 
 
 def inputs(folder: Path, size: int, count: int) -> RoundInputs:
-    """Write `count` updates of `size` MB each, and return them as the inputs of a round."""
+    """Write a model file and `count` random update files of `size` MB each; return them as input for aggregation."""
     elements = size * 250_000
     generator = np.random.default_rng(0)
     layout = Tensors.in_order([("kernel", np.zeros(elements, np.float32))])
@@ -146,7 +150,10 @@ def inputs(folder: Path, size: int, count: int) -> RoundInputs:
 
 
 def verify_and_sum(round_: RoundInputs) -> None:
-    """Verify each update's hash, header and value bounds, and sum the updates, skipping the rest of aggregation."""
+    """Check the hash, header and value bounds of each update in a round, and sum the updates without writing a model.
+
+    The benchmark times this part of aggregation separately.
+    """
     rule = robust_rule({"rule": "none"})
     with UpdatePass(round_, round_.updates) as reading:
         if reading.run(Step(lambda number: reading.sum_block(rule, number), ordered=False)):
@@ -167,6 +174,7 @@ def _aggregate(round_: RoundInputs, folder: Path) -> None:
 
 
 def _hash_files(paths: list[Path]) -> None:
+    """Compute the SHA-256 digest of each file and discard it, as a baseline for timing aggregation."""
     for path in paths:
         with path.open("rb") as file:
             file_digest(file, "sha256")
@@ -192,9 +200,10 @@ def _median_times_in_turn(size: int, *works: Callable[[], None]) -> list[float]:
 
 
 def sums(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
-    """Time hashing a round's updates, on one core and on all, and verifying and summing them.
+    """Return the median seconds of three read-only operations on a round's update files, by name.
 
-    These read-only steps are timed before any write, because the kernel stays busy for a while after writing.
+    `sha` is hashing them on one core, `both` is hashing them on `cores` cores, and `sum` is verifying and summing them.
+    These are timed before anything is written, because the kernel stays busy for a while after writing.
     """
     paths = _update_file_paths(round_)
     verify_and_sum(round_)
@@ -210,7 +219,11 @@ def sums(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
 
 
 def writing(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
-    """Time the aggregation steps that write files (full aggregation; fetching and summing) beside plain hashing."""
+    """Return the median seconds of the aggregation steps that write files, and of a baseline, by name.
+
+    `aggregate` is the whole aggregation of a round, `fetch` is copying, verifying and summing its update files, and the
+    baseline `sha` is only hashing them.
+    """
     paths, folder = _update_file_paths(round_), round_.model.path.parent
     verify_and_sum(round_)
     sha, whole, fetched = _median_times_in_turn(
@@ -220,6 +233,7 @@ def writing(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
 
 
 def _update_file_paths(round_: RoundInputs) -> list[Path]:
+    """Return the paths of a round's update files, skipping updates that have no file."""
     return [update.path for update in round_.updates if update.path is not None]
 
 

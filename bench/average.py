@@ -123,7 +123,10 @@ class Trials:
         return 100 * (answers.argmax(2) == self.y[rows]).float().mean(dim=1).numpy()
 
     def train_federated(self, average: Average) -> Array:
-        """Train three hospitals' common model for each seed, aggregating with `average`; return the accuracies."""
+        """Simulate federated training by three hospitals once per seed; return the final accuracies in percent.
+
+        `average` is the function that aggregates the hospitals' trained weights in each round.
+        """
         common = [self.initial(seed) for seed in range(len(self.shares))]
         images = [own for shares in self.shares for own in shares]
         for number in range(1, ROUNDS + 1):
@@ -142,7 +145,11 @@ class Trials:
         return self.accuracy(networks).reshape(-1, repeats).mean(axis=1)
 
     def _forward_pass(self, weights: Any, statistics: Any, x: Any, *, learning: bool) -> Any:
-        """Return each network's logits, `[networks, images, 10]`, and the updated running statistics."""
+        """Run several small convolutional networks at once, each on its own batch of images.
+
+        Return the logits, `[networks, images, 10]`, and batch normalisation's running mean and variance, which are
+        updated if `learning` is set.
+        """
         kernel, bias, scale, shift, last, last_bias = weights
         features = torch.einsum("nipk,nck->nicp", x, kernel) + bias[:, None, :, None]
         if self.normalisation == "GroupNorm":
@@ -240,10 +247,12 @@ def _interval(differences: Array) -> str:
 
 
 def _as_named_tensors(weights: Weights) -> Tensors:
+    """Convert a list of weight arrays to `Tensors` with the names "0", "1" and so on."""
     return Tensors.in_order([(str(number), array) for number, array in enumerate(weights)])
 
 
 def _write_blob_file(blob: Blob, path: Path) -> BlobFile:
+    """Serialise a model or update to `path`, and return the file's path, SHA-256 digest and size."""
     data = encode(blob)
     path.write_bytes(data)
     return BlobFile(path, sha256(data).hexdigest(), len(data))

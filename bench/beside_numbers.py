@@ -24,7 +24,10 @@ _NO_RESULTS = ("step", "horizon")
 
 
 def of_regression(paper: Paper, report: Report) -> Numbers:
-    """Yield (name, values) for the statistics in a regression's paper and report, to compare them with R's."""
+    """Yield (name, values) for each statistic that fabric-fl reports for a regression, to compare it with R's.
+
+    The statistics come from the tables that are exported for a journal (`paper`), and from the analysis's `report`.
+    """
     findings, tables = _require_findings(report), {table.name: table for table in paper.tables}
     rows = [row for row in tables["ratios"].records if row["term"] != "intercept"]
     yield "ratios", [_per_unit(row, _estimate_field_name(row), "low", "high") for row in rows]
@@ -119,12 +122,20 @@ def _estimate_field_name(row: Any) -> str:
 
 
 def _per_unit(row: Any, *names: str) -> list[float]:
-    """Rescale the named estimates of a regression's row from its reported increment to one unit of the predictor."""
+    """Return the named fields of a regression's result row as effects per one unit of the predictor.
+
+    The row reports effects per `row["per"]` units, such as per 10 years. Coefficients are divided by that number, and
+    ratios are raised to its inverse.
+    """
     return [row[name] / row["per"] if row["ratio"] is None else row[name] ** (1 / row["per"]) for name in names]
 
 
 def _comparison_numbers(prefix: str, comparison: Comparison | None) -> Numbers:
-    """Yield (name, values) for two groups' risks, their difference, the standard errors and the log risk ratio."""
+    """Yield (name, values) pairs for a comparison of two groups' risks, so that they can be checked against R's.
+
+    The pairs hold the two risks and their difference, the standard errors of these, and the log risk ratio with its
+    confidence limits. Each name starts with `prefix`.
+    """
     if comparison is None or comparison.difference is None:
         return
     estimates, ratio = [*(group.estimate for group in comparison.groups), comparison.difference], comparison.ratio

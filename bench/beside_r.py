@@ -133,7 +133,10 @@ def schema(case: Case, frame: Any) -> str:
 
 
 def ask(members: Sequence[Participant], case: Case, frame: Any, name: str, **fields: Any) -> None:
-    """Create an analysis task, and run it to its end with each organisation using its own share of the records."""
+    """Create a statistical analysis on the ledger, and run it to completion with one thread per organisation.
+
+    Each organisation uses the rows of `frame` that belong to one value of the column `site`.
+    """
     sites = [own.drop(columns="site") for _, own in frame.groupby("site")]
     answers = {f"same-patients:{other.id}": "no" for other in CASES if other != case} | {"several-rows": "parallel"}
     reading, stop = ReadingOptions(decimal=".", answers=answers), Event()
@@ -153,7 +156,11 @@ def ask(members: Sequence[Participant], case: Case, frame: Any, name: str, **fie
 def analyse_both_ways(
     members: Sequence[Participant], home: Path, case: Case
 ) -> tuple[Paper, dict[str, Any], dict[str, Any]]:
-    """Analyse a data set with fabric-fl and with R; return the paper, fabric-fl's numbers and R's, by name."""
+    """Analyse a data set federated with fabric-fl and pooled with R, so that the results can be compared.
+
+    Return the tables and text that `fabric-fl paper` exports for a journal, a dict of fabric-fl's statistics by name,
+    and a dict of R's.
+    """
     frame, time = records(case), {"time": "time"} if case.time else {}
     (home / "schema.yaml").write_text(schema(case, frame))
     others = [name for name in frame if name.startswith("x")]
@@ -198,7 +205,12 @@ def in_r(frame: Any, file: Path, request: dict[str, Any]) -> dict[str, Any]:
 
 
 def side_by_side(ours: dict[str, Any], r: dict[str, Any]) -> Iterator[tuple[str, str, float, float, float]]:
-    """Pair each number that fabric-fl reports with R's: yield its table column, name, both values and difference."""
+    """Compare each statistic that fabric-fl reports (`ours`) with the same statistic computed by R.
+
+    Yield tuples of the column of the comparison table under which it is counted, the statistic's name, fabric-fl's
+    value, R's value, and their absolute difference. Depending on the column, the difference is relative, or is that of
+    two p-values' z-scores.
+    """
     for name, values in ours.items():
         shown = np.ravel(np.array(values, object)).tolist()
         if all(value is None for value in shown):
@@ -228,13 +240,15 @@ def _comparable(ours: Any, theirs: float) -> tuple[float, float]:
 
 
 def _z_score_of_p_value(p: float) -> float:
+    """Return the negative z-score whose two-sided p-value is `p`."""
     return NormalDist().inv_cdf(max(p, 1e-300) / 2)
 
 
 def cell(column: str, differences: Sequence[float]) -> str:
-    """Format a table cell that shows how closely fabric-fl's numbers agree with R's, in the worst of `differences`.
+    """Format the largest of the `differences` between fabric-fl's statistics and R's as a cell of the comparison table.
 
-    Columns in `EXACT` show the number of digits that agree, and the other columns show the difference itself.
+    For a column of unrounded statistics (listed in `EXACT`), the cell shows the number of digits that agree. For any
+    other column it shows the difference itself.
     """
     if not differences:
         return ""

@@ -194,7 +194,7 @@ def coverage(question: QuestionKind, runs: int) -> tuple[int, int]:
 
 
 def headline(question: QuestionKind, effect: float, seed: int) -> Headline:
-    """Simulate one analysis with the true effect `effect`, and return the headline that users would read about it."""
+    """Simulate one analysis with the true effect size `effect`, and return the main conclusion that users are shown."""
     study, report = simulate_analysis(question.model, effect, seed)
     terms = replace(study.terms, plan=Plan("?", about=question.model.about, predicts=question.predicts))
     analysis = analysis_of(study.kind, study.architecture, terms)
@@ -224,13 +224,18 @@ def simulate_analysis(model: Model, effect: float, seed: int) -> tuple[Study, Re
 
 
 def _age_in_decades_from_60(age: Any) -> Any:
+    """Return an age in years as the number of decades above 60, so that 50 becomes -1."""
     return (age - 60) / 10
 
 
 def _simulate_site_table(
     model: Model, random: np.random.Generator, intercept: float, treated: float, effect: float
 ) -> Table:
-    """Simulate one organisation's table of patients, with its baseline risk, treated share and the true effect."""
+    """Simulate one organisation's table of patients, with the columns that the analysis `model` uses.
+
+    The outcomes depend on the linear predictor `intercept + effect * x`, where x is the variable under study. `treated`
+    is the probability that a patient gets the therapy.
+    """
     therapy, stage = random.random(PEOPLE) < treated, random.integers(0, 3, PEOPLE)
     age = random.normal(60, 10, PEOPLE).clip(20, 100).round()
     predictor = intercept + effect * {"stage": stage == 2, "age": _age_in_decades_from_60(age)}.get(

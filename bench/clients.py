@@ -102,10 +102,12 @@ def _put_with_retry(contract: Contract) -> None:
 
 
 def _put_random_key(contract: Contract) -> None:
+    """Submit a transaction that stores a fixed value under a new random key, and wait for its commit."""
     contract.submit("Put", secrets.token_hex(8), "value")
 
 
 def _seconds_to_call(call: Callable[[], None]) -> float:
+    """Call a function, and return the elapsed seconds."""
     begun = time.perf_counter()
     call()
     return time.perf_counter() - begun

@@ -111,7 +111,10 @@ class TimedNetwork:
         return 1 / median(seconds), mean(cpu)
 
     def balances(self, sizes: tuple[int, ...]) -> Iterator[Result]:
-        """Yield the time of a token balance query for accounts with each of these numbers of entries."""
+        """Yield the median time to query a token balance, for accounts of different sizes.
+
+        A balance is the sum of the account's unspent token entries (UTXOs). `sizes` are the numbers of entries.
+        """
         contract = next(iter(self._contracts.values()))
         for size in sizes:
             owner = f"Holder{size}MSP"
@@ -142,7 +145,11 @@ def round_sizes() -> Iterator[Result]:
 
 @contextmanager
 def _in_memory_ledger(people: list[str]) -> Iterator[Any]:
-    """Set up an in-memory ledger; yield a function that calls it, and the list of its read/write set sizes."""
+    """Set up an in-memory ledger on which the organisations in `people` are registered, and yield `(call, sizes)`.
+
+    `call(who, function, *arguments)` commits a chaincode transaction and returns its decoded response. It appends the
+    size in bytes of the transaction's read/write set to the list `sizes`.
+    """
     ledger, sets = MemoryLedger(people), list[int]()
 
     def call(who: str, function: str, *arguments: Any) -> Any:

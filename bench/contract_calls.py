@@ -48,7 +48,10 @@ class Round:
         self.model = H("model", task, number)
 
     def opening(self, who: str) -> dict[str, Any]:
-        """Return the made-up digest, size, example count and nonce with which a trainer reveals its update."""
+        """Return dummy values for the second step of trainer `who`'s commit-reveal submission of an update.
+
+        They are the update's digest, size and number of examples, and the commitment's nonce. No real update exists.
+        """
         digest, nonce = H("digest", self.task, self.number, who), H("nonce", self.task, self.number, who)
         return {"digest": digest, "size": 1000, "num_examples": 100, "nonce": nonce}
 
@@ -63,7 +66,7 @@ class Round:
         self.call(who, "updates:Reveal", self.task, self.number, self.opening(who))
 
     def scores(self, who: str) -> dict[str, Any]:
-        """Return a validator's made-up scores, metrics and nonce for this round."""
+        """Return dummy values for what the validator `who` reveals in this round: scores, metrics and the nonce."""
         nonce = H("score nonce", self.task, self.number, who)
         return {"nonce": nonce, "scores": dict.fromkeys(self.participants, 5), "metrics": {"loss": 7}}
 
@@ -100,7 +103,11 @@ class Round:
         self.call(who, "rounds:Settle", self.task, self.number)
 
     def play(self, validators: Sequence[str]) -> None:
-        """Run a successful round, from the first commitment to the settlement."""
+        """Send all transactions of a successful training round, with dummy values.
+
+        Trainers commit to their updates and reveal them. Validators attest the result, commit the round, reveal their
+        scores, and trigger the payments.
+        """
         for step, people in ((self.submit, self.participants), (self.reveal, self.participants)):
             for who in people:
                 step(who)
@@ -179,6 +186,7 @@ def _call_privacy_functions(call: Call, task: str, people: Sequence[str]) -> Non
 
 
 def _call_token_and_market_functions(call: Call, number: int, people: Sequence[str]) -> None:
+    """Call each chaincode function that changes tokens, price lists, orders or offers, with valid dummy arguments."""
     one, two, three = people
     issue = {"request_id": f"i{number}", "to": one, "amount": 100}
     call(one, "tokens:Issue", issue)

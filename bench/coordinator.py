@@ -71,7 +71,7 @@ def main() -> None:
 
 
 def paths(rounds: int) -> tuple[str, ...]:
-    """Return the URL paths of the web pages to time, for a task with this many rounds."""
+    """Return the URL paths of the web interface's pages whose rendering is timed, for a task with `rounds` rounds."""
     of_task = ("", "/report", f"/rounds/{rounds}", f"/rounds/{rounds // 2}", "/pay", "/pay/Org2MSP")
     return (
         "/",
@@ -112,7 +112,10 @@ async def time_page(service: Service, pages: Pages, path: str) -> float:
 
 
 def blocks(rounds: int, organisations: list[str]) -> Iterator[list[Call]]:
-    """Yield the made-up transactions of each ledger block: one that creates the task, then one block per round."""
+    """Yield a synthetic ledger as one list of transactions per block: a task's creation, then a block per round.
+
+    The benchmark times the pages of the web interface over this ledger.
+    """
     everybody = tuple(organisations)
     model = {"kind": "keras", "architecture": "{}", "loss": "log_loss", "initial": text(0), "size": 99}
     value = {

@@ -35,7 +35,7 @@ class _Simulated(Device):
     update: bytes
 
     def _compute_counts_or_update(self, work: dict[str, Any]) -> bytes:
-        """Fetch the round's model, and return the fixed update instead of training."""
+        """Simulate a device's round: download the model, and return a precomputed update instead of training."""
         self._download_model(work["model"]["digest"], work["model"]["size"])
         return self.update
 
@@ -108,6 +108,7 @@ def _measure_device_round(folder: Path, label: str, devices: int, widths: list[i
 
 
 def _start_device_process(folder: Path, name: str, port: int, data: Path) -> subprocess.Popen[bytes]:
+    """Start a subprocess that trains on `data` as the device `name`, connecting to the service at `port`."""
     file = folder / f"{name}.json"
     file.write_text(file.read_text().replace("8443", str(port)))
     return subprocess.Popen([sys.executable, "-m", "fl_device", file, data], stderr=subprocess.DEVNULL)

@@ -1,8 +1,11 @@
-"""`python -m bench.earlier`: measure how many records the guard against differencing attacks excludes.
+"""`python -m bench.earlier`: measure how many records successive analyses must exclude to protect patients' privacy.
 
-Ten analyses run in turn, and any two must differ in at least ten patients or in none. Each public table is divided
-among three organisations, and each analysis reads six random columns. Records with a missing value in these do not take
-part; the guard excludes some of the others because of earlier analyses. It prints the mean of five draws.
+Subtracting the totals of two analyses of almost the same patients would reveal the few who differ (a differencing
+attack). fabric-fl's guard therefore excludes records until any two analyses differ in at least ten patients or in none.
+
+Ten analyses run in turn. Each public table is divided among three organisations, and each analysis reads six random
+columns. Records with a missing value in these do not take part; the guard excludes some of the others because of
+earlier analyses. The program prints the mean of five draws.
 """
 
 from __future__ import annotations

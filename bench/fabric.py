@@ -45,10 +45,10 @@ def measure() -> list[Result]:
 
 
 def _round_latency_results(where: str, size: str, timings: dict[str, Timing], one: float) -> list[Result]:
-    """Return benchmark results that compare a round's duration with the time that its transactions alone need.
+    """Return benchmark results that compare a round's duration with the minimum that the ledger's latency allows.
 
-    That time is `IN_A_ROW` successive transactions of `one` seconds each. The results also include this latency, and
-    the duration of each phase for each kind of round in `timings`.
+    A round waits for `IN_A_ROW` transactions in sequence, and `one` is the seconds from submitting one to its commit.
+    The results also include that latency, and the duration of each phase for each kind of round in `timings`.
     """
     results = [Result(f"{where}: submit to commit", 1000 * one, unit="ms", note=f"median of {2 * TRANSACTIONS}")]
     for kind, timing in timings.items():

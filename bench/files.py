@@ -73,7 +73,10 @@ def _write_random_arrays(folder: Path) -> int:
 
 
 def _run(data: Path, limit: int) -> list[dict[str, Any]]:
-    """Run the task, and return each organisation's final digest, peak memory and processor time."""
+    """Train the benchmark's task on the files in `data`, with a process per organisation and a memory `limit`.
+
+    Return a dict per organisation, with the digest of its final model, its peak memory and its CPU time.
+    """
     with Network(ORGANISATIONS, command=None, time_limit=600) as network:
         ledgers = []
         for name in network.names:

@@ -59,7 +59,10 @@ def measure() -> list[Result]:
 
 
 def on_fabric() -> list[Result]:
-    """Measure a small model's round on Hyperledger Fabric, alternating sealed and two-step (commit-reveal) updates."""
+    """Benchmark the CPU time and duration of a training round on Hyperledger Fabric, for several network sizes.
+
+    Two ways of submitting an update are compared: in one transaction (`sending: sealed`), and in two (commit-reveal).
+    """
     results, costs = [], []
     for count in ON_FABRIC:
         sealed, two_steps = _measure_round_costs(count)
@@ -88,12 +91,15 @@ class _Cost(NamedTuple):
 
     @property
     def processor(self) -> float:
-        """The CPU seconds of a round per organisation: its share of the network's, plus its participant process's."""
+        """A round's CPU seconds per organisation: its training process plus its share of the Fabric network."""
         return self.network + self.own
 
 
 def _measure_round_costs(count: int) -> tuple[_Cost, _Cost]:
-    """Return the mean CPU cost of a round on Fabric with sealed updates, and with commit-reveal updates."""
+    """Measure a round's mean CPU time and duration on a Fabric network of `count` organisations, in two variants.
+
+    Return the costs if each update is submitted in one transaction (`sending: sealed`), and in two (commit-reveal).
+    """
     costs: dict[bool, list[_Cost]] = {False: [], True: []}
     rounds = _ROUNDS + WARM_UP
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
@@ -119,7 +125,10 @@ def has_fabric() -> bool:
 
 
 def _measure_in_subprocess(what: str, records: int) -> tuple[float, float]:
-    """Return the processor seconds and the peak memory in MB of one measurement."""
+    """Benchmark a generated table of `records` rows in a subprocess; return the CPU seconds and the peak memory in MB.
+
+    If `what` is "study", one round of a statistical analysis is timed; otherwise, reading the table is.
+    """
     command = [sys.executable, "-m", "bench.growth", what, str(records)]
     usage = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
     return usage["seconds"], usage["bytes"] / 1e6
@@ -137,7 +146,10 @@ def write_table(file: Path, records: int) -> None:
 
 
 def round_of_analysis(table: Table) -> Callable[[], object]:
-    """Return a function that computes one organisation's totals for one round of a logistic regression."""
+    """Return a function without arguments that does one organisation's work for one round of a logistic regression.
+
+    It computes the sums over `table` that the organisation would send, so that the benchmark can time this.
+    """
     study = study_class("logistic")("logistic", {"organisations": 3}, DataSpec(table.schema))
     return partial(study.at_home(table, keyed_uniform(b"bench")).totals, study.usable(table), None)
 

@@ -1,4 +1,4 @@
-"""Benchmark the load that many readers of the web interface put on a machine that also trains.
+"""Benchmark the CPU time and memory that the web interface needs to serve many users while a task is training.
 
 Processor time is measured, not how long rounds last: everything shares one machine here, and a round gets longer by no
 more than what the page takes.

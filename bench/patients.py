@@ -58,10 +58,10 @@ def _breast_cancer_csv_path() -> Path:
 
 
 def load() -> tuple[dict[str, Hospital], Patients]:
-    """Split the breast cancer data among three hospitals and a common test set, all standardised in the same way.
+    """Load the breast cancer data, and return three hospitals' patients by name and a separate test set.
 
-    The scale is one that the consortium can agree on without pooling data: the largest hospital publishes mean and
-    standard deviation of each measurement over its own training patients, 60 numbers, and everybody uses them.
+    All are standardised in a way that needs no pooled data: the largest hospital publishes the mean and standard
+    deviation of each measurement over its own training patients, 60 numbers, and all hospitals use them.
     """
     table = np.loadtxt(_breast_cancer_csv_path(), delimiter=",", skiprows=1)
     features = table[:, :-1]

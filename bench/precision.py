@@ -63,6 +63,7 @@ def run(f: int | None, reach: float = 4.0) -> Outcome:
 
 
 def _split_into_tensors(like: Tensors, flat: np.ndarray[Any, Any]) -> Tensors:
+    """Split a flat vector of weights into float32 tensors with the names and shapes of those in `like`."""
     return like.layout.split(flat.astype(np.float32))
 
 

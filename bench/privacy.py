@@ -49,7 +49,10 @@ def max_correlation(change: Array, everybody: Array) -> float:
 
 
 def masked(x: Array, y: Array, number: int) -> Tensors:
-    """Train on these patients, and return the update as others see it under secure aggregation: masked."""
+    """Train on these patients, and return the update with the secure aggregation masks of round `number` added.
+
+    This is all that the other members see of an individual update.
+    """
     keys = {name: sample_key(name) for name in MEMBERS}  # fixed keys, for reproducible results
     others = {name: key.public for name, key in keys.items() if name != "Org1MSP"}
     secrets = keys["Org1MSP"].secrets(ROUND, "t", number, "Org1MSP", others)
@@ -60,7 +63,10 @@ def masked(x: Array, y: Array, number: int) -> Tensors:
 
 
 def likeness_to_sum(sizes: Sequence[int], x: Array, y: Array) -> float:
-    """Return the median cosine similarity of the largest member's update with its group's sum, over ten draws."""
+    """Measure how much a sum of updates reveals about the largest member's update, as their cosine similarity.
+
+    `sizes` are the members' numbers of records, largest first. The result is the median over ten random splits.
+    """
     cosines = []
     for seed in range(10):
         rows = np.random.default_rng(seed).permutation(len(x))

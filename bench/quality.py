@@ -22,7 +22,11 @@ SPLITS = 5
 
 
 def measure() -> list[Result]:
-    """Compare the held-out AUC of trees that reveal no small group with that of unrestricted trees."""
+    """Measure how much accuracy fabric-fl's boosted trees lose to privacy, on the examples `bank` and `city`.
+
+    Each result is their held-out AUC divided by that of XGBoost on the pooled records. Its note also gives the AUC with
+    stricter protection of small groups of records, and with none.
+    """
     results = []
     for trade in ("bank", "city"):
         tables = _load_example_tables(trade)
@@ -35,7 +39,10 @@ def measure() -> list[Result]:
 
 
 def _load_example_tables(trade: str) -> list[Table]:
-    """Load the complete records of each organisation in the example named `trade`."""
+    """Load each organisation's table from a built-in example, without the records that have missing values.
+
+    `trade` is the example's name, such as "bank" or "city".
+    """
     schema = schema_of(loads(EXAMPLES[trade].schema, trade, SchemaError))
     tables = [
         read_table(pd.DataFrame(site.records), schema, ReadingOptions(decimal=".")) for site in EXAMPLES[trade].load()
@@ -44,10 +51,11 @@ def _load_example_tables(trade: str) -> list[Table]:
 
 
 def _held_out_aucs(trade: str, tables: list[Table], split: int) -> tuple[float, float, float, float]:
-    """Return four held-out AUCs of boosted trees on one random split, to show what protecting small groups costs.
+    """Return the held-out AUCs of four kinds of boosted trees on one random split, to show the cost of privacy.
 
-    They are for fabric-fl's default, which reveals totals only of groups of at least ten records; for its option
-    `strict`, with the same groups in all trees; for no minimum group size; and for XGBoost on the pooled records.
+    In order, they are: fabric-fl's default, which reveals gradient totals only for groups of at least ten records; its
+    option `strict`, which also uses the same groups in all trees; fabric-fl without a minimum group size; and XGBoost
+    on the pooled records.
     """
     generator = np.random.default_rng(split)
     kept = [generator.random(len(table)) < 0.25 for table in tables]

@@ -75,9 +75,10 @@ class Result:
 
 
 def save(part: str, results: Sequence[Result]) -> None:
-    """Save one benchmark's results with the commit and machine's state, and update the tables in README.md.
+    """Save the results of the benchmark named `part` in results.json, and update the tables in README.md.
 
-    A ratio must divide values from the same run of one part, because the machine's load differs between parts.
+    The Git commit and the machine's load are saved with them. Compute ratios only between values from the same run of
+    one benchmark, because the load differs between benchmarks.
     """
     parts = json.loads(FILE.read_text()) if FILE.exists() else {}
     record = {**run_conditions(), "results": [result.to_json() for result in results]}
@@ -122,6 +123,7 @@ def run_conditions() -> dict[str, Any]:
 
 
 def _git_output(*arguments: str) -> str:
+    """Run `git` with these arguments in the repository, and return its stdout, even if it fails."""
     finished = subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=False)
     return finished.stdout.strip()
 
@@ -144,6 +146,7 @@ def table() -> str:
 
 
 def _results_as_markdown(parts: Iterable[Any], names: Container[str] | None = None) -> str:
+    """Format saved benchmark results as a Markdown table of values and targets; only those in `names`, if given."""
     lines = ["| measured | value | target | |", "|---|--:|--:|---|"]
     for result in (result for part in parts for result in part["results"]):
         if names is not None and result["name"] not in names:

@@ -74,9 +74,11 @@ class Organisations:
         masked: bool = False,
         in_two_steps: bool = False,
     ) -> Timing:
-        """Run a task on the benchmark network, and return the durations of its rounds and phases.
+        """Run a training task on the benchmark network, and return the durations of its rounds and their phases.
 
-        Updates are masked if `masked`, sent by commit and reveal if `in_two_steps`, and otherwise sealed.
+        With `masked`, the task uses secure aggregation. With `in_two_steps`, each trainer sends a commitment and then
+        reveals its update's digest. By default it publishes the digest in one transaction, and withholds the file until
+        the round accepts no more updates (`sending: sealed`).
 
         Raises:
             RuntimeError: The organisations did not end with the same model.

@@ -193,10 +193,11 @@ def is_right(records: list[dict[str, Any]], frame: pd.DataFrame, schema: Schema)
 
 
 def outcome(path: Path, frame: pd.DataFrame, schema: Schema, way: Way, usual: set[str]) -> str:
-    """Read a table that was saved from `frame`, and return whether fabric-fl recovers the original records.
+    """Read back a file to which `frame` was saved, and return how well fabric-fl recovers the original records.
 
-    The result is `SAME` if it does, `ASKS` if it does but asks the user about the file's format, `REJECTED` if it
-    reports a problem, and `WRONG` if it reads other values.
+    Returns:
+        `SAME` if the records are correct; `ASKS` if they are correct, but the user has to answer a question about the
+        file's format; `REJECTED` if fabric-fl reports a problem; or `WRONG` if it silently reads different values.
     """
     for answers in ({}, way.answers):
         try:

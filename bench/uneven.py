@@ -42,9 +42,9 @@ def two_digits_each(labels: Array, random: np.random.Generator) -> list[Examples
 
 
 def own_codes(labels: Array, random: np.random.Generator) -> list[Examples]:
-    """Split the digits data equally, with the labels permuted differently at each organisation.
+    """Split the digits data equally among organisations, each of which permutes the ten labels in its own way.
 
-    Return each organisation's rows and labels.
+    Return a pair for each organisation: the indices of its images, and their permuted labels.
     """
     shares = np.array_split(random.permutation(len(labels)), len(NAMES))
     return [(rows, random.permutation(10)[labels[rows]]) for rows in shares]

@@ -65,6 +65,8 @@ def _measure_reading_and_analysis() -> list[Result]:
 
 
 def _measure_command_start_up() -> list[Result]:
+    """Measure the CPU time of the slowest command's `--help` and of `task show`, relative to starting Python."""
+
     def program(*words: str | Path) -> Callable[[], object]:
         return partial(subprocess.run, words, stdout=subprocess.DEVNULL, check=True)
 
@@ -103,6 +105,7 @@ def _median_cpu_times(jobs: Mapping[str, Callable[[], object]]) -> dict[str, flo
 
 
 def _cpu_seconds_with_children() -> float:
+    """Return the CPU seconds used so far by this process and its finished child processes."""
     children = getrusage(RUSAGE_CHILDREN)
     return time.process_time() + children.ru_utime + children.ru_stime
 

@@ -67,7 +67,10 @@ def keras_model(size: Size) -> Any:
 
 
 def examples(seed: int, count: int) -> tuple[np.ndarray, np.ndarray]:
-    """Return features, float32[count, 64], and labels, int32[count], of ten overlapping classes."""
+    """Generate `count` synthetic examples of ten overlapping Gaussian classes, and return `(features, labels)`.
+
+    The features are float32[count, 64], and the labels int32[count].
+    """
     generator = np.random.default_rng(seed)
     y = generator.integers(0, CLASSES, count)
     centres = np.random.default_rng(99).standard_normal((CLASSES, FEATURES))

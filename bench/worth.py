@@ -101,7 +101,10 @@ class Patients:
         self.tables = [self.drawn(site, case.size)[0] for site in range(case.sites)]
 
     def drawn(self, site: int, count: int) -> tuple[pd.DataFrame, Array]:
-        """Draw patients of an organisation, and return them with each one's true risk."""
+        """Simulate `count` patients of the organisation with index `site`.
+
+        Return their table, and each patient's true probability of being ill.
+        """
         truth = self._truths[site]
         x = self._random.normal(size=(count, len(truth) - 1)).round(3)
         risk = 1 / (1 + np.exp(-truth[0] - x @ truth[1:]))
@@ -109,9 +112,9 @@ class Patients:
         return frame.assign(ill=np.where(self._random.random(count) < risk, "yes", "no")), risk
 
     def gain(self, task: TrainingTask, common: ModelBlob, local_models: Sequence[ModelBlob | Ridge]) -> float:
-        """Return how much better the common model predicts than the locally trained ones, averaged over organisations.
+        """Return the true advantage of the federated model over the locally trained ones, averaged over organisations.
 
-        The gain is the decrease in mean squared error, measured against the true risks of newly simulated patients.
+        It is the decrease in mean squared error between predicted and true probabilities, on newly simulated patients.
         """
         gains = []
         for site, own in enumerate(local_models):
@@ -159,10 +162,10 @@ def train_federated(
 
 
 def simulated(case: Case, seed: int) -> tuple[Differences, float, list[str]]:
-    """Simulate one task, and estimate how much better its common model predicts than the locally trained models.
+    """Simulate one task in this process, and estimate how much the federated model beats the locally trained models.
 
-    Return the summed differences of their held-out errors, the true gain, and the verdict that each organisation would
-    reach from its own held-out records.
+    Return three things: the sums over all held-out records of the difference in squared error; the true improvement,
+    which the simulation knows; and each organisation's conclusion if it used only its own held-out records.
     """
     patients, task = Patients(case, seed), training_task(case, f"simulated-{seed}")
     trainers = [NumpyTrainer(table, 0.2) for table in patients.tables]
@@ -231,9 +234,10 @@ def on_a_network(seeds: int = 1) -> None:
 
 
 def run(case: Case, seed: int, name: str, profiles: list[Path], folder: Path) -> tuple[str, Differences, float]:
-    """Run one task on the network, and estimate how much better its common model is than the locally trained ones.
+    """Train on a running network, and estimate how much the federated model beats each organisation's local model.
 
-    Return the sentence that all members are shown, the summed differences of held-out errors, and the true gain.
+    Return three things: the conclusion that members are shown, as a sentence; the sums over all held-out records of the
+    difference in squared error, on which it rests; and the true improvement, which the simulation knows.
     """
     patients = Patients(case, seed)
     (folder / "schema.yaml").write_text(case.schema)

@@ -24,6 +24,7 @@ def check() -> None:
 
 
 def _record_signal_and_interrupt(_signal: int, _frame: object) -> None:
+    """Handle SIGINT or SIGTERM: remember that a signal has arrived, and raise KeyboardInterrupt."""
     global _received  # noqa: PLW0603 -- a process has one set of signal handlers
     _received = True
     raise KeyboardInterrupt

@@ -19,7 +19,10 @@ from bench.fashion.runs import Run
 
 
 def seconds(run: Run) -> float:
-    """Return the seconds that a benchmark run's SGD steps take without any framework, divided among all cores."""
+    """Return the elapsed seconds of a benchmark run's SGD steps if they are spread evenly over all CPU cores.
+
+    No federated framework is involved, so this is a lower bound on the time that any framework needs.
+    """
     cores, context = len(os.sched_getaffinity(0)), multiprocessing.get_context("spawn")
     with context.Manager() as manager, ProcessPoolExecutor(cores, context) as pool:
         start = manager.Barrier(cores)

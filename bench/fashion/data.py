@@ -79,7 +79,10 @@ SPLITS: Mapping[str, Callable[[np.ndarray, int, int], list[np.ndarray]]] = {
 def _divide(
     labels: np.ndarray, generator: np.random.Generator, shares: Callable[[int], np.ndarray]
 ) -> list[np.ndarray]:
-    """Return each organisation's shuffled image indices, dividing each class in the shares that `shares` returns."""
+    """Divide images among organisations class by class, and return each organisation's image indices in random order.
+
+    `shares(label)` returns the fraction of that class's images that each organisation gets.
+    """
     by_class = []
     for label in range(CLASSES):
         rows = generator.permutation(np.flatnonzero(labels == label))

@@ -121,7 +121,10 @@ def pooled(run: Run, finish: Finish) -> list[Weights]:
 
 
 def only_steps(run: Run, finish: Finish) -> list[Weights]:
-    """Time a benchmark run's SGD steps without any framework, report the seconds to `finish`, and return no models."""
+    """Time only the SGD steps of a benchmark run, without a federated framework, as a lower bound on its duration.
+
+    The time is passed to the callback `finish` as `seconds`. The list of trained models that is returned is empty.
+    """
     finish(seconds=round(bare_steps.seconds(run), 1))
     return []
 

@@ -40,12 +40,12 @@ def can_confine_to_loopback() -> bool:
 
 
 def measure(run: Run, flower_python: str | None, checkout: Path | None) -> dict[str, Any]:
-    """Do a benchmark run in a child process; return its elapsed and CPU seconds, peak memory and accuracies.
+    """Run one Fashion-MNIST training in a child process; return its time, CPU time, peak memory and accuracies.
 
     Args:
-        run: The settings of the run. It is timed until it has its last model.
+        run: The settings of the training, which is timed until its last model is complete.
         flower_python: Path of a Python interpreter that has Flower installed.
-        checkout: The checkout of an earlier version of fabric-fl, for a run with `is_earlier`.
+        checkout: Path of a Git checkout of an earlier version of fabric-fl, which is used if `run.is_earlier` is set.
     """
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1)  # A network's daemons then stay among our descendants.
     with tempfile.TemporaryDirectory(prefix="fashion-") as temporary, tempfile.TemporaryFile("w+") as log:
@@ -75,9 +75,10 @@ def measure(run: Run, flower_python: str | None, checkout: Path | None) -> dict[
 
 
 def _follow(answers: IO[str]) -> dict[str, Any]:
-    """Measure the time and peak memory of a benchmark's child process until it writes its first line to `answers`.
+    """Measure the time and peak memory of a benchmark's child process until it has finished training.
 
-    Return a dict of the measurements, merged with the two lines of JSON results that the process writes.
+    `answers` is the process's stdout, to which it then writes two lines of JSON with its results. Return one dict with
+    the measurements and those results.
     """
     began, own, busy, memory = time.monotonic(), _processor_seconds(), _busy_seconds(), 0
     while not select.select([answers], [], [], _SAMPLE_S)[0]:

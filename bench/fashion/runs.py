@@ -52,7 +52,10 @@ class Run:
 
     @property
     def settings(self) -> dict[str, Any]:
-        """The fields that determine this benchmark run's result. A run saved with other values is repeated."""
+        """The fields that affect this benchmark run's result, as a dict.
+
+        They are saved with the result, so that a result that was measured with other settings is measured again.
+        """
         return {name: value for name, value in asdict(self).items() if name not in ("name", "label", "folder")}
 
     def to_environment(self) -> dict[str, str]:
@@ -92,7 +95,10 @@ CONVERGENCE_ROUNDS = {"dirichlet": 100, "two-classes": 70}
 
 
 def _algorithm(name: str, label: str, split: str, rate: float, server: Any = None, **training: Any) -> Run:
-    """Return the settings of a benchmark run of one federated algorithm: plain SGD, one validator and no scores."""
+    """Return the settings of a benchmark run that shows how one federated algorithm, such as FedProx, converges.
+
+    Clients train with SGD at the learning rate `rate`. The task has one validator, and neither scores nor pays updates.
+    """
     fields = {
         "training": {"optimizer": "sgd", "learning_rate": rate, **training},
         "scoring": {"rule": "none"},

@@ -113,9 +113,10 @@ class Outcome(NamedTuple):
 
 
 def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
-    """Simulate a scenario `runs` times, and return each round's scores under the rules `standing` and `merit`.
+    """Simulate federated training in a scenario `runs` times, and return the validators' scores of every update.
 
-    Payments do not affect training, so both scoring rules see the same updates.
+    The scores are computed under both of fabric-fl's cumulative scoring rules, which are named `standing` and `merit`.
+    Payments do not affect training, so both rules see the same updates.
     """
     data, count = dataset(setting.data), len(case.sizes)
     network, random = (
@@ -211,11 +212,11 @@ def settlements(
 def score_round(
     network: Network, weights: np.ndarray, rows: np.ndarray, known: np.ndarray, holdouts: Sequence[Examples]
 ) -> list[list[Measured | None]]:
-    """Score one simulated round's updates on each validator's held-out data, under both scoring rules.
+    """Score one simulated round's updates (`rows`) on each validator's held-out data.
 
-    The rules are `standing` and `merit`. Each update gets two scores: how much it lowers the loss, and how much its new
-    part does, which the previous round's updates (`known`) do not explain. The axes are `[rule, validator, score,
-    update]`.
+    The result's axes are `[rule, validator, score, update]`, for the scoring rules named `standing` and `merit`. The
+    first score is how much an update lowers the loss. The second is the same for only the component of the update that
+    the previous round's updates (`known`) do not explain.
     """
     updates = Updates([(0, np.rint(np.concatenate([rows, known]) * -(2.0**F)))])
     base = ModelBlob(Tensors.in_order([("weights", weights)]))

@@ -64,6 +64,7 @@ def attacked(rule: str, attack: str | None, seed: int, rounds: int, skewed: bool
 
 
 def _final_model_accuracy(outcome: Outcome, examples: Examples) -> float:
+    """Return the accuracy on `examples` of the digit classifier with which a simulated task ended."""
     task = digits()
     training = TrainingTask(
         task.model.kind, task.model.architecture, task.model.loss, "sgd", "0.1", 1, 16, len(examples.y)

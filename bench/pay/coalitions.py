@@ -45,7 +45,7 @@ def coalitions(count: int) -> np.ndarray:
 
 
 def shapley_values(worths: np.ndarray) -> np.ndarray:
-    """Return each member's Shapley value from each coalition's worth."""
+    """Return each member's exact Shapley value from the value of every subset of members (see `coalitions`)."""
     count = len(worths).bit_length() - 1
     inside = coalitions(count)
     others = inside.sum(1, keepdims=True) - inside
@@ -64,9 +64,10 @@ class Federation:
     send: Send | None = None
 
     def train(self, first: np.ndarray, random: np.random.Generator) -> Trained:
-        """Run FedAvg from the weights `first` in every coalition of members at once, and return the models.
+        """Run FedAvg from the initial weights `first` for every subset (coalition) of the members at once.
 
-        A member has the same order of batches in all its coalitions.
+        Return each coalition's final model, and every round's model and updates of the coalition of all members. A
+        member has the same order of batches in all its coalitions.
         """
         data = Stack.of([self.training])
         sizes, inside = data.sizes[0], coalitions(len(self.training))[1:]

@@ -53,7 +53,10 @@ class Goal(NamedTuple):
     is_least: bool = False
 
     def worst(self, values: list[float]) -> float:
-        """Return the worst of the values for this goal: the lowest for a lower bound, and otherwise the highest."""
+        """Return the measured value that is worst for this fairness goal, rounded to two decimals.
+
+        That is the lowest value if the goal sets a minimum, and the highest if it sets a maximum.
+        """
         return round(min(values) if self.is_least else max(values), 2)
 
     def is_missed(self, value: float) -> bool:
@@ -76,17 +79,17 @@ def measure(setting: Setting, seed: int, runs: int = RUNS) -> dict[tuple[str, st
 
 
 def _lowest_payment_metric(*cases: Case, spared: int = 0) -> Measure:
-    """Return a function that simulates these scenarios, and gives the lowest payment of any organisation in any run.
+    """Return a function that simulates the scenarios in `cases`, and returns the lowest payment to any organisation.
 
-    The `spared` worst runs of each scenario are ignored.
+    Each scenario is simulated several times. The `spared` repetitions with the lowest payments are ignored as outliers.
     """
     return lambda play: min(float(np.sort(play(case).pay.min(1))[spared]) for case in cases)
 
 
 def _mean_payment_metric(*cases: Case, members: int = 1) -> Measure:
-    """Return a function that simulates these scenarios, and gives the mean payment of the first `members` members.
+    """Return a function that measures the mean payment of the first `members` members, such as the cheating ones.
 
-    Of the scenarios' means, the function gives the highest.
+    The function simulates each scenario in `cases`, takes that mean in each, and returns the highest of the means.
     """
     return lambda play: max(float(play(case).pay[:, :members].mean()) for case in cases)
 
@@ -111,7 +114,10 @@ def _share_of_falling_runs(play: Play) -> float:
 
 
 def _largest_deviation_from_average(play: Play) -> float:
-    """Return the largest distance from 1 of a round's mean contribution, in simulations of equal organisations."""
+    """Measure how far the members' mean rating in any round is from 1, the average, when all members are alike.
+
+    Return the largest such deviation over all simulated runs and rounds.
+    """
     return max(float(abs(play(case).grades.mean(-1) - 1).max()) for case in _EQUAL)
 
 
@@ -121,7 +127,7 @@ def _collude(scores: np.ndarray) -> None:
 
 
 def _befriend(scores: np.ndarray) -> None:
-    """Falsify scores in place: the second organisation gives the first one the highest score."""
+    """Simulate a biased validator: overwrite the scores that member 1 gives to member 0 with the maximum, in place."""
     scores[..., 1, 0] = MAX_SCORE
 
 

@@ -31,7 +31,10 @@ class Stack(NamedTuple):
 
     @classmethod
     def of(cls, runs: Sequence[Sequence[Examples]]) -> Stack:
-        """Combine all organisations' examples of several simulations into zero-padded arrays, to train at once."""
+        """Stack the examples of every organisation in several simulations into arrays, so that all can train at once.
+
+        The arrays' axes are simulation, organisation, example and column. Smaller data sets are padded with zeros.
+        """
         sizes = np.array([[len(part.y) for part in run] for run in runs])
         x, y = (np.zeros((*sizes.shape, sizes.max(), array.shape[1]), np.float32) for array in runs[0][0])
         for run, member in np.ndindex(sizes.shape):
@@ -93,7 +96,10 @@ class Network:
         return local - weights[:, None]
 
     def _forward(self, weights: np.ndarray, x: np.ndarray) -> tuple[np.ndarray, list[np.ndarray], list[np.ndarray]]:
-        """Return the outputs, and each layer's kernel and inputs."""
+        """Run the network's forward pass on `x`; return its outputs, and each layer's weight matrix and inputs.
+
+        Backpropagation needs the two lists.
+        """
         kernels: list[np.ndarray] = []
         inputs: list[np.ndarray] = []
         start = 0

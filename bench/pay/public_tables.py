@@ -74,9 +74,10 @@ class Division(NamedTuple):
 
 @cache
 def load(table: Table) -> tuple[Dataset, np.ndarray]:
-    """Load a public table; return its standardised records, and each record's site, where 0 is the largest.
+    """Load a public data set without its incomplete records; return the standardised data and each record's site.
 
-    The records' `classes` rank the targets.
+    Sites, such as the hospitals that the records come from, are numbered by size, with 0 for the largest. The data's
+    field `classes` has the index of each record's target among the sorted distinct targets.
     """
     import pandas as pd
 
@@ -98,11 +99,11 @@ def load(table: Table) -> tuple[Dataset, np.ndarray]:
 
 
 def divide(table: Table, how: str, count: int, random: np.random.Generator) -> Division:
-    """Divide a public table's records among `count` members, each with training data and a held-out fifth.
+    """Divide a public data set among `count` simulated members, each of which holds out a fifth of its records.
 
-    Args:
-        how: How the members' records differ: `same`, `skewed`, `sizes`, `sites`, `noisy labels` or `noisy features`.
-            With `shuffled`, the first member's targets are shuffled.
+    `how` says in what way the members' data differ: not at all (`same`), in the target's distribution (`skewed`), in
+    size (`sizes`), by the real site of origin (`sites`), or in the amount of noise (`noisy labels`, `noisy features`).
+    With `shuffled`, the first member's targets are shuffled.
     """
     data = load(table)[0]
     training, holdouts, true = [], [], []

@@ -32,7 +32,10 @@ def normalised(values: np.ndarray) -> np.ndarray:
 def rival_shares(
     network: Network, trained: Trained, training: Sequence[Examples], holdouts: Sequence[Examples]
 ) -> dict[str, np.ndarray]:
-    """Return the members' shares of the reward budget under each baseline payment rule, by the rule's name."""
+    """Return what the members would get under baseline payment rules, such as equal pay or leave-one-out.
+
+    The dict has, for each rule's name, an array of the members' shares of the reward budget.
+    """
     count, models, updates = len(training), trained.models, trained.updates
     x, y = (np.concatenate(arrays) for arrays in zip(*holdouts, strict=True))
     weights = coalitions(count) * trained.shares

@@ -1,4 +1,4 @@
-"""Compare the product's payments, and those of other known rules, with exact Shapley values."""
+"""Compare what fabric-fl and other known payment rules pay organisations with their exact Shapley values."""
 
 from __future__ import annotations
 
@@ -72,9 +72,10 @@ class Paid:
 
 
 def simulate(table: Table, case: Case, index: int, rounds: int = ROUNDS) -> Simulated:
-    """Train one task in every coalition of members, and return it with the members' exact Shapley values.
+    """Simulate a training task with every subset of its members, to compute the members' exact Shapley values.
 
-    `index`, from 0 to 15, chooses 3 to 6 members, 0 or 16 hidden units, and 1 or 3 epochs.
+    Return a `Simulated` with the network, the members' data, the trained models and the Shapley values. `index`, from 0
+    to 15, selects the configuration: 3 to 6 members, 0 or 16 hidden units, and 1 or 3 epochs.
     """
     count, hidden, epochs = 3 + index % 4, 16 * (index // 4 % 2), (1, 3)[(index + index // 4 + index // 8) % 2]
     random = np.random.default_rng([SEED, index, zlib.crc32(f"{table.name} {case.name}".encode())])
@@ -97,8 +98,9 @@ def simulate(table: Table, case: Case, index: int, rounds: int = ROUNDS) -> Simu
 def scores_of(simulated: Simulated) -> np.ndarray:
     """Score every round's updates in a simulated task as fabric-fl's validators do, in millionths of the loss.
 
-    The axes are `[rule, round, score, validator, update]`. The rules are `standing` and `merit`. The two scores are how
-    much an update lowers the loss, and how much its new part does, which the previous round's updates do not explain.
+    The axes are `[rule, round, score, validator, update]`, for the scoring rules named `standing` and `merit`. The
+    first score is how much an update lowers the loss. The second is the same for only the component of the update that
+    the previous round's updates do not explain.
     """
     models, updates = simulated.trained.models, simulated.trained.updates
     known = [updates[0, :0], *updates[:-1]]
@@ -108,9 +110,10 @@ def scores_of(simulated: Simulated) -> np.ndarray:
 
 
 def settle(rule: str, scores: np.ndarray, holdouts: Sequence[Examples]) -> tuple[np.ndarray, ScoreFindings]:
-    """Return each member's share of the payments that the contract makes for a simulated task's scores.
+    """Return each member's share of the tokens that the chaincode would pay for a simulated task's scores.
 
-    The second result says whose updates the scores show to be zero, copied or harmful.
+    The shares come in a pair with a `ScoreFindings`, which names the members whose updates were all zeros, were copied,
+    or raised the loss.
     """
     rounds, count = len(scores), len(holdouts)
     task, records = task_of(rule, count, rounds), np.array([len(part.y) for part in holdouts])
@@ -132,7 +135,11 @@ def pay(table: Table, case: Case, simulated: Simulated) -> Paid:
 
 
 def measure(place: int) -> list[Paid]:
-    """Simulate eight tasks of every scenario on one public table, and return what each payment rule pays in them."""
+    """Simulate eight tasks per scenario on the data set `TABLES[place]`, and return each task's payments.
+
+    A scenario says how the records are divided among the members, and whether one of them cheats. Each task's payments
+    are computed under all the payment rules that are compared.
+    """
     table = TABLES[place]
     return [
         pay(table, case, simulate(table, case, index + 8 * ((place + number) % 2)))
@@ -196,13 +203,18 @@ def _has_faulty_member(case: Case) -> bool:
 
 
 def _markdown_table_lines(caption: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
+    """Yield the lines of a caption and a Markdown table, with all columns but the first aligned on the right."""
     yield from (caption, "", f"| {' | '.join(headings)} |", f"|---|{'--:|' * (len(headings) - 1)}")
     yield from (f"| {' | '.join(row)} |" for row in rows)
     yield ""
 
 
 def _shapley_distance_row(rule: str, by_case: Mapping[str, Sequence[Paid]]) -> tuple[str, ...]:
-    """Return a payment rule's table row: its mean distance from Shapley values per scenario, and rank correlation."""
+    """Return the table row that shows how closely one payment rule matches the members' Shapley values.
+
+    It has the rule's name; for each scenario, the mean percentage of the reward budget that goes to other members than
+    Shapley values would pay; and the mean Spearman correlation between payments and Shapley values.
+    """
     means = (fmean(misplaced(paid.shares[rule], paid.shares[SHAPLEY]) for paid in some) for some in by_case.values())
     rank = fmean(_rank_correlation(paid.shares[rule], paid.shares[SHAPLEY]) for paid in by_case["all"])
     return rule, *(f"{mean:.1f}" for mean in means), f"{rank:.2f}"
@@ -217,7 +229,11 @@ def _rank_correlation(first: np.ndarray, second: np.ndarray) -> float:
 def _payment_summary_cells(
     tasks: Sequence[Paid], member: Callable[[np.ndarray], float], summary: Callable[[list[float]], float]
 ) -> Iterator[str]:
-    """Yield, for each payment rule, a summary of one member's payments over the tasks; 1 is an equal share."""
+    """Yield one table cell per payment rule, with a statistic of what one member is paid in the simulated tasks.
+
+    `member` picks that member's share from all shares of a task, and `summary` computes the statistic, such as the
+    mean. Payments are scaled so that 1 is an equal share.
+    """
     for rule in _RULES:
         yield f"{summary([member(paid.shares[rule]) * len(paid.shares[rule]) for paid in tasks]):.2f}"
 
@@ -228,14 +244,16 @@ def _first_members_share(shares: np.ndarray) -> float:
 
 
 def _tenth_percentile(values: list[float]) -> float:
+    """Return the 10th percentile of the values."""
     return float(np.quantile(values, 0.1))
 
 
 def _finding_rate_cells(tasks: Sequence[Paid], members: int | None) -> Iterator[str]:
-    """Yield four table cells: the percentages of simulated tasks in which the scores lead to each kind of warning.
+    """Yield four table cells, each with the percentage of simulated tasks in which fabric-fl gives a certain warning.
 
-    The warnings are of zero, copied and harmful updates, and of scores too uncertain to tell members apart. For the
-    first three, only the first `members` members count, or all if that is None.
+    The first three warnings are that a member's updates were all zeros, were copied, or raised the loss. For these,
+    only the first `members` members count, or all if that is None. The fourth is that the scores are too uncertain to
+    rank the members.
     """
     names = task_of("merit", 6, 1).trainers[:members]
     idle = [[rounds for name, rounds in paid.findings.idle.items() if name in names] for paid in tasks]

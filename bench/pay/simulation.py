@@ -82,7 +82,10 @@ class Outcome:
 
 
 def specification(names: list[str], rounds: int, model: Mapping[str, Any], scoring: str = "merit") -> dict[str, Any]:
-    """Return a task in which all train, check and score, and all tokens pay for training."""
+    """Return the specification of a simulated task in which every organisation is both a trainer and a validator.
+
+    The whole reward budget pays for training, and none of it for validating.
+    """
     return {
         "schema": 1,
         "id": TASK,
@@ -230,7 +233,11 @@ class _Consortium:
         last: Sequence[UpdateInput],
         openings: Mapping[str, dict[str, Any]],
     ) -> dict[str, dict[str, Any]]:
-        """Let every member score the round and attest its result; return the scores to reveal in the next round."""
+        """Let every member, as a validator, score the round's updates and confirm the aggregated model on the ledger.
+
+        Scores are published by commit-reveal: each attestation has a hash of this round's scores, and reveals the last
+        round's (`openings`). Return this round's scores by member, to be revealed with the next attestation.
+        """
         earlier = [(update,) for update in last]
         opened = {}
         for name, ledger in self._ledgers.items():
@@ -255,9 +262,10 @@ class _Consortium:
     def _score_updates(
         self, name: str, inputs: RoundInputs, result: AggregationResult, earlier: Sequence[tuple[UpdateInput]]
     ) -> Scores:
-        """Score a round's updates on the held-out data of the organisation `name`, under the scoring rule `merit`.
+        """Score a round's updates on the held-out data of the validator `name`.
 
-        That rule measures how much each update lowers the loss, and how much of that effect is new.
+        Each update gets two scores, as under the scoring rule named `merit`: how much it lowers the loss, and how much
+        of that decrease the previous round's updates (`earlier`) do not explain.
         """
         trainer, training = self._trainers[name], self._training
         return score_gains(
@@ -277,4 +285,5 @@ def _trainer_for_member(member: Member, random: np.random.Generator) -> NumpyTra
 
 
 def _read_model_file(file: BlobFile) -> ModelBlob:
+    """Read a model's weights from a file, and verify the file's digest and size."""
     return read_model(file.path, file.digest, file.size)

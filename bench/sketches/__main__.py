@@ -51,10 +51,11 @@ def cosine_figures(run: Run, partner: Partner, examples: np.ndarray) -> Figures:
 
 
 def honest_figures(scenario: Scenario, seed: int, only_cosines: bool = False) -> Figures:
-    """Simulate a task without cheating, and return table cells on what sketches (random projections) of updates leak.
+    """Simulate a task with honest members, and measure what random projections (sketches) of their updates reveal.
 
-    The cells say how well a curious member reconstructs the others' updates and, unless `only_cosines`, how often it
-    identifies a record's owner, and what the lowest payment is with plain, masked and sketched updates.
+    Return formatted figures for a table, keyed by row label. They say how well a curious member reconstructs the
+    others' updates. Unless `only_cosines` is set, they also say how often it identifies which member owns a record, and
+    give the lowest payment if validators see the full updates, only their sum, or the sketches.
     """
     network = Network(scenario.network, seed)
     run = train(scenario, network, seed)
@@ -88,9 +89,10 @@ def honest_figures(scenario: Scenario, seed: int, only_cosines: bool = False) ->
 
 
 def cheating_figures(scenario: Scenario, seed: int) -> Figures:
-    """Simulate a task in which four members cheat, and return their payments and the lowest honest one as table cells.
+    """Simulate a task in which four members cheat, and return formatted payments for a table, keyed by row label.
 
-    Each is given for plain updates, masked updates, and sketches (random projections) with and without gradients.
+    The rows give the payment of each cheat and of the least paid honest member in four cases: validators see the full
+    updates; see only their sum; or see random projections (sketches), and score these with or without a gradient.
     """
     network = Network(scenario.network, seed)
     run = train(scenario._replace(cheats=len(CHEATS)), network, seed)
@@ -114,7 +116,10 @@ PARTS: Mapping[str, Callable[[Scenario, int], Figures]] = {"honest": honest_figu
 
 
 def table(measure: Callable[[Scenario, int], Figures], columns: Columns = COLUMNS) -> Iterator[str]:
-    """Run `measure` on each column's scenario, and yield the lines of a Markdown table with a figure for each seed."""
+    """Yield the lines of a Markdown table of simulation results, with one column per scenario in `columns`.
+
+    `measure(scenario, seed)` returns the formatted figures by row label. Each cell lists the figures of all seeds.
+    """
     measured = [[measure(scenario, seed) for seed in range(seeds)] for scenario, seeds in columns.values()]
     yield f"| | {' | '.join(columns)} |"
     yield f"|---|{'--:|' * len(columns)}"

@@ -76,30 +76,36 @@ class SketchedMovements:
         return self._scores(np.append(Updates.of(self._rows).along(gradient), along_rests))
 
     def scores_by_losses(self, loss: Loss) -> Measured | None:
-        """Estimate each update's scores (how much it lowers the loss) from finite differences, without a gradient."""
+        """Estimate how much each update lowers the loss, using only evaluations of the function `loss` and no gradient.
+
+        Finite differences replace the gradient. Each update gets the two scores that `_scores` describes.
+        """
         return self._scores(np.array([self._difference(loss, direction) for direction in self._directions()]))
 
     def _scores(self, slopes: Float64) -> Measured | None:
-        """Return each update's two scores: how much it lowers the loss, and how much its new part does.
+        """Estimate two scores per update from `slopes`, the loss's directional derivatives along `_directions`.
 
-        The new part is what neither the previous mean update nor the model explains. `slopes` has the loss's
-        directional derivatives along the vectors of `_directions`.
+        The first is how much the update lowers the loss. The second is the same for only the component of the update
+        that neither the previous round's mean update nor the model's weights explain, so a copied update scores nothing
+        there.
         """
         return finite_scores(-(self._whole @ slopes), -(self._new @ slopes))
 
     def _directions(self) -> Iterator[Float32]:
-        """Return the vectors of model weights of which each estimated update is a linear combination.
+        """Return the vectors, each of the model's size, that span the space in which the updates are estimated.
 
-        They are this and the previous round's mean update, the model, and for each member the part of its sketch that
-        these do not explain, projected back to the model's size.
+        They are this round's mean update, the previous round's, the model's weights, and one residual per member. A
+        residual is the part of the member's sketch (random projection) that the first three do not explain, projected
+        back to the model's size.
         """
         return chain(self._rows, (self._matrix.T @ rest.astype(np.float32) for rest in self._rests))
 
     def _difference(self, loss: Loss, direction: Float32) -> float:
-        """Return the loss's slope along a direction, from a central difference.
+        """Return the directional derivative of `loss` along `direction`, estimated by a central finite difference.
 
-        The step is small because a residual, once it is projected back from a sketch of k numbers to all weights, is
-        about sqrt(weights / k) times as long as the update that it stands for.
+        The step is small because some directions are very long. A vector that is projected back from a sketch (random
+        projection) of k numbers to all weights is about sqrt(weights / k) times as long as the update that it
+        estimates.
         """
         length = float(np.sqrt(np.einsum("i,i", direction, direction, dtype=np.float64)))
         if not length:
@@ -108,7 +114,7 @@ class SketchedMovements:
         return (loss(self._model(self._middle + half)) - loss(self._model(self._middle - half))) * length / self._step
 
     def _model(self, weights: Float32) -> ModelBlob:
-        """Return a flat vector of weights as a `ModelBlob` with the base model's tensor shapes."""
+        """Convert a flat vector of weights to a `ModelBlob` with the trained model's tensor names and shapes."""
         return ModelBlob(self._layout.split(weights))
 
 

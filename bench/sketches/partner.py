@@ -85,10 +85,11 @@ class Partner:
         return np.array(examples)
 
     def rebuild(self, examples: np.ndarray | None = None, rounds: slice = slice(None)) -> np.ndarray:
-        """Estimate, from sketches, the direction in which each other member's updates differ from the mean update.
+        """Estimate, as a curious member, how each other member's updates differ in direction from the mean update.
 
-        The result has unit vectors, `[others, weights]`. `examples` are typical such differences, and define a Gaussian
-        prior; without them, all directions are equally likely.
+        The estimate uses sketches (random projections) of their updates in `rounds`. The result has one unit vector per
+        member, `[others, weights]`. `examples` are vectors that resemble such differences, and define a Gaussian prior;
+        without them, all directions are equally likely.
         """
         matrix = sparse.vstack(self._matrices[rounds], format="csr")
         sums = np.hstack(list(unit(self._sums[rounds]))).T
@@ -129,12 +130,14 @@ def known_records(parts: Sequence[Examples]) -> Examples:
 
 
 def owners_found(losses: np.ndarray) -> float:
-    """Return how often a membership inference attack prefers a record's true owner to another member; 0.5 is chance.
+    """Return the success rate of an attack that guesses which of two members owns a record; 0.5 is chance.
 
-    The attack prefers the member whose estimated local models have the lower loss on the record. A tie counts half.
+    The attacker has estimated each member's locally trained models, and picks the member whose models have the lower
+    loss on the record. The true owner is paired with every other member, and a tie counts as half a success.
 
     Args:
-        losses: The total loss of `known_records` under each member's estimated local models, `[members, records]`.
+        losses: Each record's loss, summed over each member's estimated models, `[members, records]`. The records are
+            ordered by owner, as `known_records` returns them.
     """
     members = len(losses)
     by_owner = losses.reshape(members, members, -1)  # [supposed member, owner, record]

@@ -71,7 +71,11 @@ def _plain_movements(run: Run) -> Iterator[Movements]:
 
 
 def _sketched_movements(run: Run, rounds: Sequence[Sketched]) -> Iterator[SketchedMovements]:
-    """Yield, for each round of a simulated task, an object that scores updates from sketches (random projections)."""
+    """Yield a `SketchedMovements` for each round of a simulated task.
+
+    It estimates how much each of the round's updates lowers the loss, from random projections (sketches) of the
+    updates.
+    """
     for number, (weights, (matrix, sketches)) in enumerate(zip(run.models, rounds, strict=True)):
         yield SketchedMovements(matrix, sketches, _this_and_last(run.means, number), _model(weights))
 
@@ -87,16 +91,20 @@ def _model(weights: np.ndarray) -> ModelBlob:
 
 
 def _by_gradient(movements: Movements | SketchedMovements, run: Run, network: Network) -> list[Measured | None]:
-    """Return each member's scores of a round's updates, from the gradient of the loss on its held-out images."""
+    """Let each member act as a validator of a round's updates, and return the scores that each one gives.
+
+    A member estimates how much the updates lower the loss from the loss's gradient on its own held-out images.
+    """
     halfway = movements.halfway().tensors.flat()
     return [movements.scores_by_slope(network.gradient(halfway, part)) for part in run.held_out]
 
 
 def _settle(run: Run, scores: Sequence[Sequence[Measured | None]], group_size: int = 1) -> np.ndarray:
-    """Return each member's total payment for these scores, computed with the contract's code; 1 is an equal share.
+    """Return each member's total payment for these scores, computed with the chaincode's rules; 1 is an equal share.
 
-    `scores` are in units of the loss. Their axes are round, validator, kind of score and update. The two kinds are how
-    much an update lowered the loss, and how much its new part did, which earlier updates do not explain.
+    `scores` are in units of the loss. Their axes are round, validator, kind of score and update. The first kind is how
+    much an update lowered the loss. The second is the same for only the component of the update that earlier updates do
+    not explain, so a copied update scores nothing there.
     """
     members, rounds = len(run.sizes), len(scores)
     task = task_of("merit", members, rounds)

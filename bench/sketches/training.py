@@ -84,7 +84,10 @@ def train(scenario: Scenario, network: Network, seed: int, rounds: int = ROUNDS)
 
 
 def _divide(scenario: Scenario, seed: int, random: np.random.Generator) -> tuple[list[Examples], list[Examples]]:
-    """Return each member's training and held-out images. If any members cheat, the first gets shuffled labels."""
+    """Divide Fashion-MNIST among the simulated members, and return their training sets and their held-out sets.
+
+    In a scenario with cheating members, the first member's labels are shuffled.
+    """
     examples = Examples(*(array[: scenario.images] for array in data.load()))
     if scenario.is_skewed:
         parts = data.dirichlet(examples.y, scenario.members, seed)

@@ -80,7 +80,7 @@ def main(verbose: bool, log_format: str) -> None:
 @main.result_callback()
 @click.pass_context
 def end(context: click.Context, /, _result: object, **_options: object) -> None:
-    """After a command that has queried the ledger, print the most urgent to-do step if the output is a terminal."""
+    """After a command that has queried the ledger, remind a user at a terminal of the most urgent pending action."""
     profile = context.meta.get("fabric_fl.asked")
     if profile is not None:
         from fabric_fl.cli.todo import last_line

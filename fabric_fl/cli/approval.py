@@ -169,6 +169,7 @@ def show(task: str, profile: Path, out: Output) -> None:
 
 
 def _organisation_folder(profile: Path) -> Path:
+    """Return the organisation's folder, as its connection profile gives it."""
     from hlf.profile import ConnectionProfile
 
     return ConnectionProfile.load(profile).folder
@@ -206,6 +207,7 @@ def _decision_line(decision: Decision) -> str:
 
 
 def _approval_request_json(request: ApprovalRequest) -> dict[str, object]:
+    """Return a request for internal approval to share data in a task as a dict for JSON output."""
     from dataclasses import asdict
 
     return {"task": request.task, "digest": request.digest, "by": request.by, "at": request.at} | asdict(
@@ -214,5 +216,6 @@ def _approval_request_json(request: ApprovalRequest) -> dict[str, object]:
 
 
 def _approval_decision_json(decision: Decision) -> dict[str, object]:
+    """Return an approver's decision on a request to share data as a dict for JSON output."""
     names = ("what", "who", "how", "at", "why", "newer")
     return {"digest": decision.asked.digest} | {name: getattr(decision, name) for name in names}

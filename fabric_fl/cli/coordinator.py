@@ -234,6 +234,7 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
 
 
 def _require_web_packages() -> None:
+    """Raise `FabricFLError` with an installation command if a package that the web interface needs is missing."""
     if any(find_spec(name) is None for name in _EXTRA):
         message = "the web interface needs packages that are not installed"
         raise FabricFLError(message, code="FL-COORDINATOR-EXTRA", remedy=f"Install it: {install_command('web')}")
@@ -249,7 +250,7 @@ def _membership_manager(profile: Path, session: Session, home: Path) -> Members 
 
 
 def _follow_membership_changes(members: Members) -> None:
-    """Keep applying the consortium's admissions and dismissals to this organisation's part of the network."""
+    """Keep updating this organisation's network nodes as members join or leave, continuing after errors."""
     for _ in members.keep_following(logger.info, _FOLLOW_S, continue_on_error=True):
         pass
 

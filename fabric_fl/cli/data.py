@@ -382,9 +382,10 @@ def match(
 
 
 def _without_identity_mappings(seen: TablePreview, given: ReadingOptions) -> ReadingOptions:
-    """Return a preview's reading options without automatic mappings of a header to the column of the same name.
+    """Return the options for reading a previewed table, without mappings from a file header to an equal column name.
 
-    Such mappings have no effect on reading, and leaving them out keeps earlier approvals valid.
+    Such mappings have no effect on reading, but would change the options and so invalidate earlier approvals to share
+    the data. Mappings that the user supplied in `given` are kept.
     """
     from dataclasses import replace
 
@@ -588,7 +589,7 @@ def show(task: str, profile: Path, out: Output) -> None:
 
 
 def _count_text(count: int, few: int) -> int | str:
-    """Return the count, or "fewer than …" if it is below `few`."""
+    """Return a count for display, or "fewer than N" if it is below the threshold `few`, to hide small counts."""
     return count if count >= few else f"fewer than {few}"
 
 

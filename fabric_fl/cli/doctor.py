@@ -53,6 +53,7 @@ def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
 
 
 def _print_check_result(check: Check) -> None:
+    """Print "ok" for a network health check that passed, or else each problem that it found with its remedy."""
     if not check.findings:
         click.echo(f"ok       {check.name}")
     for finding in check.findings:

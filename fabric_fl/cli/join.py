@@ -182,7 +182,10 @@ def join(
 
 
 def _serve_page(home: Path) -> None:
-    """Serve the newcomer's web page until the command is stopped. Only the printed secret link opens it."""
+    """Serve, on localhost, the web page that guides an invited organisation through joining a network.
+
+    The page opens only through the secret link that this function prints. It is served until the command is stopped.
+    """
     from fabric_fl.cli.support.joinpage import FolderJoining
     from fabric_fl.web.server import listen, serve
     from fabric_fl.web.views.onboarding import create_join_app

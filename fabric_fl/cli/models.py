@@ -224,6 +224,7 @@ def predict(
 
 
 def _round_to_4_significant_digits(value: float) -> float:
+    """Round a number to four significant digits."""
     return float(f"{value:.4g}")
 
 

@@ -401,6 +401,7 @@ def _choose_consortium(path: Path | None, organisations: int | None, last: Plan 
 
 
 def _network_status_json(now: networks.NetworkStatus) -> dict[str, object]:
+    """Return the status of a network's processes, jobs and organisations as a dict for JSON output."""
     return {
         "home": str(now.home),
         "engine": now.plan.engine,

@@ -316,7 +316,10 @@ def _benefit_sentence(me: Participant, task: str, lines: LiveLines) -> str:
 
 
 def _wait_for_model_kind(task: str, profile: Path, *, wait: bool) -> str | None:
-    """Look up a task, waiting for it if `wait`, and return its kind of model; None during its initial counts."""
+    """Return the kind of model that a task trains; with `wait`, first wait until the task appears on the ledger.
+
+    Return None if only the preliminary task exists so far, in which the organisations count their records.
+    """
     from fabric_fl.jobs.retry import LedgerOutage
     from fabric_fl.ledger.client import LONGEST_ID
     from fabric_fl.tasks.taskgroup import Question
@@ -351,7 +354,10 @@ def _take_part(
     *,
     without_noise: bool = False,
 ) -> CommittedModel:
-    """Print who will read this organisation's updates, check any required approval, and take part."""
+    """Run the organisation's training and validation in a task until the task ends, and return the final model.
+
+    First print who will read its updates, and check that it has internal approval to share the data, if it needs one.
+    """
     from fabric_fl.ledger.masked_weights import MaskedTasks
     from fabric_fl.reporting.validators import trust_notice
     from fabric_fl.reporting.visibility import who_reads
@@ -378,9 +384,9 @@ def _preload_table(me: Participant, task: Task) -> None:
 
 
 def _ask_about_answers(me: Participant, task: str) -> None:
-    """On a terminal, ask the user whether to take part although the organisation's table may have been misread.
+    """On a terminal, warn if the organisation's table may have been misread, and abort unless the user accepts that.
 
-    The prompt lists the unresolved questions about the table, such as whether all records really have the same outcome.
+    The warning lists unanswered questions about how to read the file, and says if all records have the same outcome.
     """
     from fabric_fl.tasks.taskgroup import Question
 
@@ -392,9 +398,10 @@ def _ask_about_answers(me: Participant, task: str) -> None:
 
 
 def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:
-    """On a terminal, ask the user whether to join an analysis although some records would be excluded from it.
+    """On a terminal, warn if edited records would be excluded from an analysis, and abort unless the user agrees.
 
-    This applies to records that are excluded because a few of their values were corrected since an earlier analysis.
+    These are records whose values were corrected since an earlier analysis. They are excluded because comparing the
+    totals of the two analyses could reveal them.
     """
     from fabric_fl.analyses.jobs.disclosure_preview import select_records
     from fabric_fl.learning import TrainingTask
@@ -410,9 +417,10 @@ def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:
 
 
 def _ask_about_spending(me: Participant, task: str) -> None:
-    """On a terminal, ask the user how much of each privacy budget is spent, if there is no local record of it.
+    """On a terminal, ask the user for the epsilon spent of each privacy budget that has no local record, and save it.
 
-    The ledger's figure may be too low after a restore from a backup.
+    The ledger's figure is only the default, because it is too low if the ledger was restored from a backup. Nothing is
+    asked unless the task uses differential privacy.
     """
     from fabric_fl.ledger.budgets import spent_of
 
@@ -439,9 +447,9 @@ def _hint(task: str, ledger: FLLedger) -> str:
 def _count_and_await_task(
     me: Participant, task: str, accept: tuple[str, ...], lines: LiveLines, permission: ApprovalCheck
 ) -> str | None:
-    """Take part in the initial counts, wait for the task itself, and return its kind of model.
+    """Send the organisation's record counts for a planned task, wait until it is created, and return its kind of model.
 
-    Return None if the organisation leaves before the task is created.
+    The counts are sent in a preliminary task. Return None if the organisation leaves before the main task is created.
     """
     from fabric_fl.tasks.taskgroup import Question
 

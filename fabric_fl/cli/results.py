@@ -131,5 +131,8 @@ def table(header: Sequence[str], lines: Sequence[Sequence[str]]) -> Iterator[str
 
 
 def _is_note_after_dash(row: Sequence[str], place: int) -> bool:
-    """Return whether a table cell follows a "-" cell, and so holds a note that must not widen its column."""
+    """Return whether the cell at index `place` of a table row comes directly after a cell that holds only "-".
+
+    Such a cell holds a note instead of a value, and is ignored when the column's width is computed.
+    """
     return place > 0 and row[place - 1] == "-"

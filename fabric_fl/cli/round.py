@@ -82,6 +82,7 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
 
 
 def _round_table_row(progress: RoundProgress) -> tuple[object, ...]:
+    """Return the cells of one round for the table that `fabric-fl round list` prints."""
     quorum = f"{progress.agreeing}/{progress.q}"
     return (
         *(
@@ -131,7 +132,7 @@ def _full_status_line(progress: RoundProgress) -> str:
 
 
 def _details(progress: RoundProgress) -> Iterator[str]:
-    """Yield the phrases that describe a round in its current status."""
+    """Yield short phrases for a round's status line, such as "2 of 3 submitted" or "2 validators agree, quorum 3"."""
     from fl_chaincode.records import OPEN, WAITING
 
     if progress.status == WAITING:
@@ -151,6 +152,7 @@ def _details(progress: RoundProgress) -> Iterator[str]:
 
 
 def _format_round_metrics(progress: RoundProgress) -> str:
+    """Format a round's metrics on one line as names and values, followed by the number of examples if it is known."""
     listed = " ".join(f"{name} {metric_text(name, value)}" for name, value in metric_values(progress.metrics).items())
     examples = examples_in(progress.metrics)
     return listed if examples is None else f"{listed} on {examples} examples"

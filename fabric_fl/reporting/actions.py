@@ -81,12 +81,12 @@ class Duty:
 
 
 def duty_of(action: Action, task: Mapping[str, Any] | None = None, me: str | None = None) -> Duty:
-    """Describe a pending ledger action in words, with the command and buttons that perform it.
+    """Describe a transaction that an organisation could submit next, with the command and web buttons that submit it.
 
     Args:
-        action: A pending action from the ledger.
-        task: The task's record; None to omit data options from the command.
-        me: MSP ID of the organisation, for tasks in which only some organisations have data.
+        action: The pending transaction, from the ledger's to-do list for the organisation.
+        task: The ledger's record of the task concerned; None to omit options such as `--data` from the command.
+        me: MSP ID of the organisation. It matters in tasks in which only some organisations provide data.
     """
     if action.function in _AUTOMATIC_ACTIONS:
         command = command_line("participant", "run", action.task or "") if task is None else run_command(task, me)
@@ -126,9 +126,12 @@ def actions_to_offer(
 
 
 def _choice(function: str, task: str, about: Mapping[str, Any]) -> tuple[str, str, tuple[Button, ...]]:
-    """Return the description, shell command and web buttons for a pending decision, such as a vote or starting a task.
+    """Return a description, a shell command and web buttons for a decision that a user can make, such as a vote.
 
-    `function` is the contract function that records the decision, and `about` has the details of what is proposed.
+    Args:
+        function: The chaincode function that records the decision, such as `tasks:Start`.
+        task: ID of the task concerned; "" if there is none.
+        about: The details of the proposal, such as the amount of tokens to issue and their recipient.
     """
     if function == "validators:Vote":
         who, q = about["validators"], str(about["q"])
@@ -189,9 +192,11 @@ def cancel_button(task: str, text: str = "End the task") -> Button:
 
 
 def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
-    """Return the command with which an organisation takes part in a task, with the data options that it needs.
+    """Return the `participant run` command line with which an organisation takes part in a task.
 
-    For the initial counts, this is the command of the main task: the participant counts first, then trains.
+    It has placeholders for the data files that the task needs. For a preliminary task that only counts records, it
+    names the main task, because one command runs both. If the task's model needs the user's own training program, the
+    result is `python PROGRAM.py`.
     """
     kind = task["model"]["kind"]
     name = question_name(task["id"], kind, task.get("data"))
@@ -208,7 +213,13 @@ def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
 
 
 def required_input(task: Mapping[str, Any], me: str | None = None) -> str:
-    """Return the input that an organisation provides: `TABLE`, `ARRAYS`, `LOG`, `NOTHING` or `PROGRAM`."""
+    """Return which kind of training input the organisation `me` must provide for a task.
+
+    Returns:
+        `TABLE` for a table that follows the task's schema; `ARRAYS` for an .npz file of features and labels; `LOG` for
+        logged decisions (offline reinforcement learning); `PROGRAM` if it must run its own training program; or
+        `NOTHING` if it holds none of the columns of a vertical federated analysis.
+    """
     if not kind_of(task["model"]["kind"]).trainers:
         return PROGRAM
     if task.get("crossing") and all(part["from"] != me for part in json.loads(task["data"])["parts"]):
@@ -219,7 +230,10 @@ def required_input(task: Mapping[str, Any], me: str | None = None) -> str:
 
 
 def holds_out(task: Mapping[str, Any]) -> bool:
-    """Return whether a task needs held-out records. An analysis does not, and neither do its initial counts."""
+    """Return whether organisations must set aside held-out records for a task, to evaluate its models.
+
+    A statistical analysis needs none, and neither does the preliminary task that counts the records for an analysis.
+    """
     kind = task["model"]["kind"]
     return not has_rounded_counts(task["id"]) if kind == COUNTS else kind_of(kind).holds_out or kind == BENEFIT
 

@@ -30,7 +30,7 @@ def privacy_sentences(ledger: FLLedger, task: Task) -> str:
 
 
 def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[str, int]]]) -> str:
-    """Return in words how much of a privacy budget is spent, and how much will be once all running tasks end."""
+    """Return a sentence on the epsilon spent of a privacy budget, and what will be spent once all running tasks end."""
     begins = f"{spent_of(budget)} of {budget.epsilon} for {budget.purpose}"
     after, others = budget, []
     for other, paid in running:
@@ -48,9 +48,10 @@ def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[s
 
 
 def _running(ledger: FLLedger, task: Task) -> list[tuple[Task, dict[str, int]]]:
-    """Return the running tasks that add noise and have this task's purpose, and so spend the same privacy budgets.
+    """Return the running tasks that spend the same differential privacy budgets as `task`, with their charges.
 
-    Each comes with a dict that gives, by MSP ID, the last model for which a trainer's privacy budget was charged.
+    Privacy budgets are kept per declared purpose of data use, so these are the tasks with noise and the same purpose.
+    The charges are a dict from a trainer's MSP ID to the number of the last model for which it has spent epsilon.
     """
     running = {head.task for head in ledger.records(Head, {"status": RUNNING})}
     return [
@@ -80,14 +81,14 @@ class StatementLine:
 
 
 def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tuple[StatementLine, ...]:
-    """Return the account statement of a privacy budget: the epsilon spent and left after each task, oldest first.
+    """Return how a differential privacy budget was used up: the epsilon spent and left after each task, oldest first.
 
-    A last line without a task gives the ledger's total if that differs from the sum over the tasks.
+    If the ledger's total differs from the sum over the tasks, an extra last line, with no task ID, gives that total.
 
     Args:
         ledger: The ledger, or a local copy of it.
         budget: The privacy budget.
-        first: By task ID, when the task first spent some of this privacy budget, in ms since 1970.
+        first: For each task ID, the time at which the task first spent some of this privacy budget, in ms since 1970.
     """
     charges = [
         (task, charge.j)
@@ -104,7 +105,7 @@ def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tup
 
 
 def _statement_line(budget: Budget, task: str, models: int, first: int | None) -> StatementLine:
-    """Return one line of a privacy budget's statement, with the epsilon spent so far and the epsilon left."""
+    """Return one row of a privacy budget's spending history: a task, and the epsilon spent and left after it."""
     left = max(Decimal(0), Decimal(budget.epsilon) - Decimal(spent_of(budget)))
     return StatementLine(task, models, first, spent_of(budget), f"{left:.2f}")
 

@@ -54,7 +54,10 @@ class Contributions:
     unscored: str | None
 
     def curves(self) -> dict[str, dict[int, float]]:
-        """Return each scored organisation's contribution by round, from the first round that scored it."""
+        """Return how each organisation's contribution (1 is average) developed, as `{MSP ID: {round: contribution}}`.
+
+        Rounds before an organisation's first score are omitted, as are organisations that were never scored.
+        """
         return {
             msp_id: {
                 number: value
@@ -67,17 +70,20 @@ class Contributions:
 
 
 def read_contributions(ledger: FLLedger, task: str) -> Contributions:
-    """Return the contributions and payments of a task, by its ID.
+    """Read from the ledger each organisation's contribution to a task (1 is average) and the tokens that it was paid.
 
     Raises:
-        LedgerRefused: There is no such task.
+        LedgerRefused: There is no task with the ID `task`.
     """
     settled = [scored.settlement for scored in ledger.scores(task).rounds if scored.settlement is not None]
     return contributions(ledger.task(task), settled)
 
 
 def contributions(task: Task, settlements: Sequence[Settlement]) -> Contributions:
-    """Return the contributions and payments that follow from a task's settlements, which are in the rounds' order."""
+    """Return each organisation's contribution (1 is average) and tokens received in a task, per round and in total.
+
+    `settlements` are the ledger's records of each round's scores and payments, in the order of the rounds.
+    """
     members = tuple(dict.fromkeys((*task.trainers, *(payee for paid in settlements for payee in paid.payments))))
     so_far = (_grades if task.scoring.is_cumulative else _mean_shares)(task, settlements)
     rounds: dict[int, dict[str, Contribution]] = {}
@@ -101,11 +107,11 @@ def relative(values: Mapping[str, float]) -> dict[str, float]:
 
 
 def creation_notices(task: Task, *, in_form: bool = False) -> Iterator[str]:
-    """Yield what the creator of a task should know about its scores and payments.
+    """Yield warnings for the creator of a task about settings under which payments may not follow contributions.
 
     Args:
         task: The task, which need not be on the ledger yet.
-        in_form: Whether remedies name the fields of the web interface's form instead of those of a task file.
+        in_form: Whether the advice refers to the web form for creating a task, instead of to the fields of a task file.
     """
     yield from _rule_notices(task, in_form)
     if task.budget and task.scoring.rule != "none":
@@ -148,7 +154,10 @@ def _krum_notices(task: Task) -> Iterator[str]:
 
 
 def _checking_notices(task: Task, in_form: bool) -> Iterator[str]:
-    """Yield a warning if some trainers are not validators, and so cannot earn the tokens paid for validating."""
+    """Yield a warning if some trainers are not validators, and so cannot earn the tokens paid for validating.
+
+    With `in_form`, the advice refers to the web form for creating a task, instead of to the fields of a task file.
+    """
     scoring, others = task.scoring, [trainer for trainer in task.trainers if trainer not in task.validators]
     if not others or not scoring.is_cumulative or not scoring.checking_percent:
         return

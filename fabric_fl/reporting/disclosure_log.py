@@ -64,14 +64,14 @@ class Disclosure:
 
 
 def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure, ...]:
-    """Return what an organisation has sent to the consortium and who could read it, with one entry per task.
+    """Return a log of what an organisation has sent to the consortium and who could read it, with one entry per task.
 
-    The last entry is what it has published about itself.
+    A final entry lists what the organisation has published about itself, such as its registration.
 
     Args:
         ledger: The ledger, or a local copy of it.
         msp_id: MSP ID of the organisation.
-        times: Looks up when records were written, such as the result of `by_history`.
+        times: Function that returns when given ledger records were first and last written; `by_history` makes one.
     """
     updates = _group_by_task(ledger.records(Reveal, {"participant": msp_id}))
     messages = _group_by_task(ledger.records(Exchange, {"organisation": msp_id}))
@@ -108,9 +108,10 @@ def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure
 
 
 def by_history(ledger: FLLedger) -> Times:
-    """Return a function that finds in the ledger's history when the given records were first and last written.
+    """Return a function that takes ledger records, and returns the times of the first and the last write to them.
 
-    The times are in ms since 1970, by the clock of the organisation that sent the transaction.
+    It reads the history of the records' keys, and returns None if there is none. The times are in ms since 1970, by the
+    clock of the organisation that sent the transaction.
     """
 
     def times(records: Sequence[Record]) -> Span | None:
@@ -178,7 +179,10 @@ def _count_phrase(number: int, one: str, what: str) -> str:
 
 
 def _with_count_phrase(records: Sequence[Record], one: str, what: str) -> tuple[str, Sequence[Record]]:
-    """Pair ledger records with a phrase that counts them, such as "2 declarations of data"."""
+    """Return `(phrase, records)`, where the phrase counts the ledger records, as in "2 declarations of data".
+
+    `one` is the singular noun ("declaration"), and `what` the words that follow it ("of data").
+    """
     return _count_phrase(len(records), one, what), records
 
 

@@ -72,11 +72,14 @@ class RoundMetrics:
 
     @property
     def label(self) -> str:
-        """A phrase that says whether the displayed metrics are the validators' mean or their median."""
+        """The caption that says whether the displayed metrics are the mean or the median over the validators."""
         return MEDIAN if self.examples is None else MEAN
 
     def range(self, name: str) -> tuple[float, float]:
-        """Return the lowest and the highest value that a validator measured of one of the metrics in `median`."""
+        """Return the lowest and the highest value of the metric `name` among the validators.
+
+        If no individual values are known, both are the median.
+        """
         values = [value for value, _ in self._values_and_counts(name)] or [self.median[name]]
         return min(values), max(values)
 
@@ -86,12 +89,12 @@ class RoundMetrics:
 
 
 def round_metrics(settlements: Iterable[Settlement], openings: Iterable[Opening]) -> dict[int, RoundMetrics]:
-    """Return the validators' metrics for each settled round that has any, by round number.
+    """Return the metrics that validators measured, by round number, for the rounds that have been paid and have any.
 
     Args:
-        settlements: The rounds to look at.
-        openings: The openings of at least these rounds. A validator's opening (its revealed metrics) does not count if
-            it came after the round's settlement.
+        settlements: The ledger's payment records of the rounds to include.
+        openings: The ledger records in which validators revealed their metrics, for at least these rounds. Metrics
+            that were revealed after a round's payments were made are ignored.
     """
     opened: dict[int, dict[str, Figures]] = defaultdict(dict)
     for opening in openings:
@@ -115,9 +118,10 @@ def read_round_metrics(ledger: FLLedger, task: str, settlements: Iterable[Settle
 def history_rows(ledger: FLLedger, task: str) -> list[dict[str, Any]]:
     """Return a task's training history: a dict per committed round, with its model, trainers and metrics.
 
-    A row has the numbers of `model` and `round`, the `trainers` by name, and the model's `digest`. Once validators have
-    measured the model, it also has the median of each metric and of their numbers of `examples`; `validators`, with
-    each one's own figures by its name; and `mean`, as in `RoundMetrics`.
+    The keys `model` and `round` give their numbers, `trainers` the trainers' names, and `digest` the model's hash. Once
+    validators have evaluated the model, there is a key for each metric and for the number of `examples`, with the
+    median over the validators. `validators` then has each validator's values by its name, and `mean` the metrics'
+    means, weighted by the validators' numbers of held-out records.
 
     Raises:
         LedgerRefused: There is no such task.

@@ -23,7 +23,7 @@ def before_joining(task: Task) -> str:
 
 
 def column_privacy(task: Task) -> str:
-    """Return in a sentence who can see the columns of a task."""
+    """Return a notice that a vertical federated analysis encrypts its columns, and what collusion can reveal."""
     schema, crossing = _linked_schema(task)
     together = _collusion_warning(schema, crossing)
     return f"columns are encrypted: no single organisation can read another's. {together}"

@@ -42,7 +42,11 @@ def readers(task: Task, member: str) -> str:
 
 
 def reader_clauses(task: Task, member: str) -> tuple[str, str]:
-    """Return two clauses for a trainer: who can read its updates, and what two colluding members can, or ""."""
+    """Return two phrases that tell the trainer `member` who can read what it sends in a task.
+
+    The first says what members can read without colluding. The second warns that two members of a secure aggregation
+    group of three can together read the third one's update; it is "" if that does not apply.
+    """
     if task.crossing is not None:
         from fabric_fl.reporting.linked_notice import before_joining
 
@@ -56,7 +60,10 @@ def reader_clauses(task: Task, member: str) -> tuple[str, str]:
 
 
 def unrounded_metric_warning(task: Task) -> str:
-    """Return a warning if validators of a masked task publish a metric without rounding; otherwise ""."""
+    """Return a warning if a task with secure aggregation stops early by a metric on held-out records; otherwise "".
+
+    Validators must then publish that metric without rounding, which can reveal individual records.
+    """
     if task.masking is None or task.stop is None or not kind_of(task.model.kind).holds_out:
         return ""
     name = task.stop.metric
@@ -64,21 +71,30 @@ def unrounded_metric_warning(task: Task) -> str:
 
 
 def scored_groups(task: Task) -> tuple[tuple[str, ...], ...]:
-    """Return the units that are scored: single trainers, or masked groups if there are several to compare."""
+    """Return the groups of trainers, as tuples of MSP IDs, whose updates receive one score together.
+
+    Without secure aggregation, each trainer is a group. With it, only each aggregation group's sum can be scored. If
+    there is just one such group, there is nothing to compare, and the result is empty.
+    """
     if task.masking is None:
         return tuple((trainer,) for trainer in task.trainers)
     return task.groups if task.masking.groups > 1 else ()
 
 
 def warnings(groups: tuple[Mapping[str, int], ...]) -> Iterator[str]:
-    """Yield a warning for each secure aggregation group in which one member's weight in the sum dominates."""
+    """Yield a warning for each secure aggregation group in which one member has far more examples than another.
+
+    The group's weighted sum then reveals much of that member's update. `groups` has each group's numbers of examples,
+    by member.
+    """
     yield from (notice for notice in map(unequal_weights_warning, groups) if notice is not None)
 
 
 def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
-    """Return a phrase that names the trainers whose updates an open round still lacks; None if it does not apply.
+    """Return a phrase such as "waits for A and B", naming the trainers that have not yet sent a round's update.
 
-    In a masked task, it also names the members of their groups, whose updates cannot be summed without them.
+    With secure aggregation, it also names the other members of their groups, whose updates cannot be summed without
+    them. Return None if the round is not open for updates, or if none or all of the updates have arrived.
     """
     missing = [participant for participant in round_.selected if participant not in submitted]
     if round_.status != OPEN or not missing or not submitted:
@@ -96,11 +112,11 @@ def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
 
 
 def difference(before: Task, after: Task) -> str:
-    """Return a notice about what the sums of a masked task and its continuation reveal if their trainers differ.
+    """Return a notice for the user about how the new task `after` relates to the task `before`, which it continues.
 
-    Subtracting one sum from the other gives the total update of the trainers that are in only one of the tasks. If
-    nothing is revealed in this way, the notice says that `after` continues from the model of `before`. For a repeated
-    analysis, it says when the repetition begins.
+    If `before` uses secure aggregation and the trainers differ, the notice is a warning: subtracting one task's sum of
+    updates from the other's gives the total update of the trainers that are in only one of them. Otherwise it says that
+    `after` continues from the model of `before`. If `after` repeats an analysis, it says when the repetition begins.
     """
     if after.series is not None:
         return (

@@ -53,12 +53,13 @@ class Outcome:
 def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]]) -> Outcome | None:
     """Return a summary of how well a task's models predict; None if validators have not measured any metric yet.
 
-    It has the main metric, the best round, a constant guess's value for comparison, and a sentence for users.
+    The summary has the most relevant metric, such as accuracy, the best round, the metric's value for a baseline that
+    always predicts the same, and a sentence for users.
 
     Args:
-        loss: The name of the model's loss.
+        loss: The name of the model's loss function.
         data: The task's schema as text; None if it has none.
-        settled: The validators' metrics in millionths, by round.
+        settled: The validators' metrics as integers in millionths, by round number.
     """
     measured = {number: values for number, metrics in settled.items() if (values := metric_values(metrics))}
     if not measured:
@@ -79,9 +80,10 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
 
 
 def curve_metric(metrics: Collection[str], *, is_counted: bool) -> str:
-    """Return the name of the metric to plot over rounds: that of `main_metric`, or the loss if not `is_counted`.
+    """Return the name of the metric to plot over a task's rounds, chosen from the names in `metrics`.
 
-    A task that does not publish its numbers of held-out records rounds proportions such as accuracy, but not the loss.
+    `is_counted` says whether validators publish their numbers of held-out records. If they do not, they also round
+    proportions such as accuracy, so the unrounded loss is preferred. Otherwise `main_metric` chooses.
     """
     return "loss" if not is_counted and "loss" in metrics else main_metric(metrics)
 

@@ -16,11 +16,11 @@ _QUESTIONS = {
 
 
 def question(kind: str, subject: str) -> str:
-    """Return what a motion asks, as a sentence that names organisations.
+    """Return the yes-no question on which consortium members vote, such as "Shall the task heart end?".
 
     Args:
-        kind: The kind of motion.
-        subject: An MSP ID, or the ID of a task to cancel.
+        kind: What the motion proposes, such as adding a member or cancelling a task.
+        subject: MSP ID of the organisation concerned, or the ID of the task to cancel.
     """
     if kind == CANCEL:
         return f"Shall the task {subject} end?"

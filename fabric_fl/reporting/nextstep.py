@@ -96,14 +96,15 @@ def next_steps(
 ) -> tuple[Step, ...]:
     """Return the to-do list of the consortium from one organisation's point of view, most urgent first.
 
-    Required steps come before optional ones; within each, the organisation's own come first.
+    Required steps come before optional ones. Within both groups, the steps that this organisation must take come first.
 
     Args:
         ledger: The ledger, connected as that organisation, or a local copy of it.
         msp_id: MSP ID of the organisation.
-        runs: Returns whether its participant is running for a task; None if that is unknown here.
-        quiet_s: Returns the seconds since a task last advanced; None if that is unknown. Users are asked to start a
-            participant only after the task's `patience_s`.
+        runs: Function that says whether the organisation's `participant run` process is running for a task ID, or
+            returns None if that is unknown.
+        quiet_s: Function that returns the seconds since a task last made progress, or None if that is unknown. An
+            organisation counts as overdue only once this exceeds the task's timeout, `patience_s`.
     """
     participants = {participant.msp_id: participant for participant in ledger.participants()}
     left = who_left(ledger)
@@ -203,11 +204,12 @@ def _start_participant_steps(
     *,
     started: bool,
 ) -> Iterator[Step]:
-    """Yield to-do steps that ask organisations to start `participant run` for a task that is waiting for them.
+    """Yield entries of the to-do list that ask organisations to start `participant run` for a task that waits for them.
 
-    An organisation is asked if it has not joined, missed the last round, or is overdue by the task's `patience_s`.
-    Those that sent the task's initial counts are still running and join automatically, so they also get `patience_s`
-    seconds to join. Organisations that have left or declined are skipped.
+    An organisation is asked if it has not joined or missed the last round, or if the task has made no progress for its
+    timeout, `patience_s`. If the organisations have already counted their records for the task (`started`), their
+    processes join automatically, so they get `patience_s` seconds to do so. Organisations that have left or declined
+    (`away`) are skipped.
     """
     task = status.task
     name = name_of(task)
@@ -329,7 +331,10 @@ def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
 
 
 def _uncreated_task_steps(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterator[Step]:
-    """Yield a to-do step to create each task whose preliminary counting task has finished."""
+    """Yield an entry of the to-do list for each task that is ready to be created, but has not been created yet.
+
+    A task is ready once the preliminary task in which the organisations count their records has produced its result.
+    """
     for counting, head in heads.items():
         name = counted_task(counting)
         if name == counting or name in heads or not head.j:
@@ -343,7 +348,11 @@ def _uncreated_task_steps(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterat
 def _votes(
     ledger: FLLedger, actions: tuple[Action, ...], me: str, left: frozenset[str], declines: set[tuple[str, str]]
 ) -> Iterator[Step]:
-    """Yield to-do steps for the votes and other decisions that are pending on the ledger."""
+    """Yield entries of the to-do list for open votes and other decisions that a person must make.
+
+    Most are for the organisation `me`. If it has already voted to issue tokens, the entry names the members that have
+    not voted yet.
+    """
     for action in actions_to_offer(actions, me, left, declines):
         duty = duty_of(action)
         if duty.who == "person":

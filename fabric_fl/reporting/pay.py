@@ -73,7 +73,7 @@ class RoundPay:
 
     @property
     def paid(self) -> int:
-        """The tokens that the organisation earned in the round, for checking and for training together."""
+        """The tokens that the organisation earned in the round, as a validator and as a trainer together."""
         return self.checked + self.trained
 
     def to_json(self) -> dict[str, Any]:
@@ -106,7 +106,7 @@ def _round_payment(
     openings: Mapping[str, Opening],
     cumulative: CumulativeScores,
 ) -> RoundPay:
-    """Recompute one organisation's payment for one settled round, with all intermediate values."""
+    """Recompute the tokens that an organisation was paid in one round, with all intermediate values."""
     units = scored_units(model.included, round_.groups)
     own = next((unit for unit, members in units.items() if msp_id in members), None)
     if task.scoring.is_cumulative:
@@ -137,9 +137,9 @@ def _round_payment(
 
 
 def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
-    """Return the scores that the trainer or masking group `own` received for its update, by validator.
+    """Return the score that each validator gave to the update of `own`, a trainer or a secure aggregation group.
 
-    Scores that the trainer or the group's members gave to themselves are omitted. The result is empty if `own` is None.
+    A validator's score is omitted if it is that trainer or belongs to that group. The result is empty if `own` is None.
     """
     if own is None:
         return {}
@@ -149,10 +149,11 @@ def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mappi
 def _by_merit(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
 ) -> RoundPay:
-    """Return `pay` with the round's scores and contributions filled in, under the scoring rule `merit`.
+    """Return a copy of `pay` with the round's scores and contributions computed under the scoring rule named `merit`.
 
-    `own` names the trainer or masking group whose payment is explained. The cumulative scores in `cumulative` are
-    updated too.
+    That rule rates how much updates lowered the loss, and how much of this earlier updates do not explain. `own` names
+    the trainer or secure aggregation group whose payment is explained. The round is also added to the running totals in
+    `cumulative`.
     """
     assessed = merit_rule.assess(units, openings, cumulative.of(Merit, tuple(units)))
     cumulative.update(assessed.merits)
@@ -173,10 +174,11 @@ def _by_merit(
 def _by_standing(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
 ) -> RoundPay:
-    """Return `pay` with the round's scores and contributions filled in, under the scoring rule `standing`.
+    """Return a copy of `pay` with the round's scores and contributions computed under the rule named `standing`.
 
-    That rule compares an organisation's cumulative score with that of an average organisation. `own` names the trainer
-    or masking group whose payment is explained. The cumulative scores in `cumulative` are updated too.
+    That scoring rule compares an organisation's cumulative score with that of an average organisation. `own` names the
+    trainer or secure aggregation group whose payment is explained. The round is also added to the running totals in
+    `cumulative`.
     """
     marks = {scorer: opening.scores for scorer, opening in openings.items()}
     before = cumulative.of(Standing, tuple(units))

@@ -20,7 +20,7 @@ _TOO_FEW = "Fewer than two others scored its update, so this round adds nothing 
 
 
 def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str]:
-    """Yield line by line how an organisation's payment for a task came about."""
+    """Yield lines of text that explain, round by round, how the tokens paid to an organisation were calculated."""
     if not rounds:
         yield called(msp_id) + f" was paid nothing yet: no round of the task {task.id} has been settled."
         return
@@ -47,7 +47,10 @@ def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str
 
 
 def masked(task: Task) -> Iterator[str]:
-    """Yield sentences that explain how a task with secure aggregation is scored; nothing for other tasks."""
+    """Yield sentences that tell users how secure aggregation affects the scoring and payment of a task's updates.
+
+    Yield nothing if the task does not use secure aggregation.
+    """
     if task.masking is None:
         return
     groups = scored_groups(task)
@@ -112,9 +115,10 @@ def _training_pay_lines(task: Task, msp_id: str, round_: RoundPay) -> Iterator[s
 
 
 def _contribution_lines(round_: RoundPay, msp_id: str, results: Mapping[str, int]) -> Iterator[str]:
-    """Yield lines of text that show how an organisation's contribution and its tokens for training are calculated.
+    """Yield the last lines of the explanation of an organisation's payment for training in a round.
 
-    `results` has all organisations' contributions in the round, by MSP ID, before they are scaled to average 1.
+    One line scales the organisation's rating so that all organisations average 1; this is called its contribution. The
+    next converts that to tokens. `results` has every organisation's unscaled rating, by MSP ID.
     """
     contribution, count = f"{relative(results)[msp_id]:.2f}", len(results)
     if any(results.values()):
@@ -151,10 +155,10 @@ def _merit_lines(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
 def _account_lines(
     title: str, marks: Mapping[str, int], tally: merit_rule.Tally, doubt: str, account: Account
 ) -> Iterator[str]:
-    """Yield lines of text that show how validators' scores give one of the two ratios of the scoring rule `merit`.
+    """Yield lines that explain to a user how validators' scores lead to a ratio on which the payment depends.
 
-    A ratio compares the organisation's cumulative score with a typical member's, either for how much its updates
-    lowered the loss, or for how much of that effect was new.
+    The ratio compares the organisation's cumulative score with a typical member's. The scoring rule named `merit` has
+    two such ratios: for how much the updates lowered the loss, and for how much of that earlier updates do not explain.
     """
     yield f"{title}: " + _scores_with_scorers(marks) + "."
     yield f"  The {_middle(marks)} score counts: {points(tally.score)}. The typical update has {points(tally.typical)}."
@@ -171,10 +175,11 @@ def _account_lines(
 
 
 def _ratio_formula(own: int, typical: int, neutral: int, result: int) -> str:
-    """Return the calculation of an organisation's score relative to a typical member's, as text with its numbers.
+    """Return the formula that compares an organisation's cumulative score with a typical member's, as text.
 
-    The formula is (neutral + own) / (neutral + typical) = result. `own` and `typical` are cumulative scores. `neutral`
-    grows with the validators' disagreement, and pulls the ratio towards 1.
+    The formula is (neutral + own) / (neutral + typical) = result, with the numbers filled in. `own` is the
+    organisation's score and `typical` the typical member's. `neutral` is an offset that grows with the validators'
+    disagreement, and so pulls an uncertain ratio towards 1.
     """
     limited = "" if 0 <= own + neutral <= 2 * (typical + neutral) else ", because it is kept between 0 and 2"
     both = points(neutral)
@@ -242,7 +247,11 @@ def _scores_with_scorers(marks: Mapping[str, int]) -> str:
 
 
 def _middle(marks: Mapping[str, int], side: str = "higher") -> str:
-    """Return the word for which of the sorted scores is the median, such as "middle" or "lower middle"."""
+    """Return the word that tells users which of the validators' scores was taken as their median.
+
+    It is "middle" for an odd number of scores. For an even number it is `side` ("higher" or "lower"), followed by
+    "middle" if there are more than two.
+    """
     return "middle" if len(marks) % 2 else side if len(marks) == 2 else f"{side} middle"
 
 
@@ -257,7 +266,7 @@ def points(score: int) -> str:
 
 
 def grade(value: int) -> str:
-    """Format a value that is given in millionths with two decimals: 1250000 is "1.25"."""
+    """Format a ratio that is stored as an integer in millionths with two decimals: 1250000 becomes "1.25"."""
     return f"{value / 1e6:.2f}"
 
 

@@ -24,16 +24,18 @@ class Payment:
 
     @property
     def total(self) -> int:
-        """The tokens received for training and for checking together."""
+        """The tokens received as a trainer and as a validator together."""
         return self.training + self.checking
 
 
 def split_payments(task: Task, rounds: Iterable[ScoredRound]) -> dict[str, Payment]:
-    """Return the payments by MSP ID: of the trainers, then of any validator that was paid.
+    """Return the tokens that each organisation received in a task, split into pay for training and for validating.
+
+    The dict is keyed by MSP ID. It lists all trainers first, and then any other validators that were paid.
 
     Args:
         task: The task.
-        rounds: Committed rounds, as in `ledger.scores(task.id).rounds`. Those without a settlement paid nothing.
+        rounds: Committed rounds, as in `ledger.scores(task.id).rounds`. Those that have not been paid yet are skipped.
     """
     total: Counter[str] = Counter(dict.fromkeys(task.trainers, 0))
     training: Counter[str] = Counter()

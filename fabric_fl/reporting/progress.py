@@ -69,7 +69,7 @@ def progress(ledger: FLLedger, task: str, leave_out: Container[int] = ()) -> tup
 
 
 def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
-    """Yield a round's progress whenever it changes, until the task has ended and every round is settled.
+    """Yield a round's progress whenever it changes, until the task has ended and all its payments have been made.
 
     Raises:
         LedgerRefused: There is no such task.

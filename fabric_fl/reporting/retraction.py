@@ -52,10 +52,12 @@ class Validities:
         self._ledger = ledger
 
     def of(self, question: Question) -> Validity:
-        """Return a record of whether a question's result was withdrawn or replaced, and which question it corrects.
+        """Return a record of whether a task's result was withdrawn or replaced, and which task it corrects.
+
+        `question` stands for the task together with its auxiliary tasks, such as the one that counts the records first.
 
         Raises:
-            LedgerRefused: There is no such question.
+            LedgerRefused: The ledger has no such task.
         """
         corrections = self._corrections
         return Validity(
@@ -67,7 +69,7 @@ class Validities:
 
     @cached_property
     def _corrections(self) -> dict[str, str]:
-        """The name of the question (task) that each corrected question replaces, by the corrected question's name.
+        """A dict from the name of each task that corrects an earlier one to the name of that earlier task.
 
         A correction counts only if it has the same creator as the original, and was neither cancelled nor withdrawn.
         """

@@ -39,7 +39,10 @@ class RevokedData:
 
     @property
     def notice(self) -> str:
-        """The warning about revoked data without its subject: " has revoked data from which this model …"."""
+        """The warning that a model was trained on revoked data, as the text that follows the organisation's name.
+
+        It begins " has revoked data from which this model has learnt", and names the data and the models concerned.
+        """
         data = f"declaration {self.number} for {self.purpose}, in {self.models}"
         return f" has revoked data from which this model has learnt ({data})."
 

@@ -21,7 +21,11 @@ class RoundScore:
 
 
 def scores_of_round(task: Task, settlement: Settlement) -> dict[str, RoundScore]:
-    """Return the score and grade of each organisation whose update was scored in a round, by MSP ID."""
+    """Return a `RoundScore` for each organisation whose update was scored in a round, by MSP ID.
+
+    It has the update's score and, under a cumulative scoring rule, the organisation's rating over all rounds so far
+    (`grade`). With secure aggregation, each member gets the values of its group.
+    """
     if settlement.grades is None:  # only rules whose scores add up have grades
         return {msp_id: RoundScore(score) for msp_id, score in settlement.scores.items()}
     scores: dict[str, RoundScore] = {}

@@ -92,9 +92,10 @@ def read_score_findings(ledger: FLLedger, task: Task, settlements: Sequence[Sett
 
 
 def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iterable[Opening]) -> ScoreFindings:
-    """Return whose updates were zero, copied or harmful, and whether the scores can tell members apart.
+    """Detect from validators' scores which members sent updates that were all zeros, were copied, or raised the loss.
 
-    The result is empty unless the task's scoring rule is `merit`.
+    The result also says if the scores are too uncertain to rank the members. It is empty unless the task uses the
+    scoring rule named `merit`.
 
     Args:
         task: The task.
@@ -124,9 +125,10 @@ def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iter
 def _rounds(
     task: Task, groups: Units, settlements: Iterable[Settlement], openings: Iterable[Opening]
 ) -> Iterator[tuple[Units, Mapping[str, Opening]]]:
-    """Yield, for each round in `settlements`, the trainers or masking groups that were scored, and their scores.
+    """Yield a pair for each round in `settlements`: who was scored, and the scores that each validator revealed.
 
-    The scores are given by validator, and include only those that were complete and revealed in time for the payments.
+    The first item has the members of each scored trainer or secure aggregation group. The second omits validators whose
+    scores were incomplete, or were revealed only after the round's payments.
     """
     by_round: dict[int, list[Opening]] = defaultdict(list)
     for opening in openings:
@@ -142,7 +144,11 @@ def _rounds(
 def _kinds(
     units: Units, openings: Mapping[str, Opening], helped: Mapping[str, merit_rule.Tally]
 ) -> Iterator[tuple[str, str]]:
-    """Yield each scored update of a round with its kind: `zero`, `copies`, `harmful` or `useful`."""
+    """Classify each scored update of a round, and yield pairs of its sender (a trainer or a group) and a label.
+
+    The label is `zero` if the update had no effect, `copies` if it only repeated earlier updates, `harmful` if it
+    raised the loss, and otherwise `useful`.
+    """
     if not helped:
         return
     given = {
@@ -168,14 +174,15 @@ def _kinds(
 
 
 def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
-    """Return whether an update raised the validators' held-out loss by more than their disagreement explains.
+    """Return whether an update raised the held-out loss by more than the validators' disagreement can explain.
 
-    A member with wrong labels also uses those labels to score the others' updates, which inflates the disagreement
-    about them. So an update also counts as harmful if all validators that scored it found harm and agree closely, in a
-    round whose median update lowered the loss.
+    An update also counts as harmful if all its validators agree closely that it raised the loss, while the round's
+    median update lowered it. This second test catches a member with wrong labels: as a validator it scores the others'
+    updates with those labels, which inflates the disagreement that the first test allows for.
 
     Args:
-        tally: The summary of the update's scores, and of the typical update's in the same round.
+        tally: The update's median score and the validators' disagreement about it, and the same two figures for the
+            round's typical update.
         scores: Each validator's score for the update; negative if the update raised the loss.
     """
     gap = tally.typical - tally.score
@@ -184,11 +191,11 @@ def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
 
 
 def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
-    """Return whether an update looks copied: it lowers the loss, but only by repeating what was already known.
+    """Return whether an update looks copied: it lowers the loss, but only by repeating earlier updates.
 
-    `scores` has two numbers from each validator: how much the update lowered its loss, and how much the update's new
-    part did. At least `MIN_SCORERS` validators must have clearly gained, and a majority of these must have found the
-    second number negligible.
+    `scores` has a pair from each validator: how much the update lowered its loss, and how much of that earlier updates
+    do not explain. At least `MIN_SCORERS` validators must have a first number above ten times `negligible`, and for a
+    majority of these the second must be within ±`negligible`.
     """
     found_nothing = [abs(new) <= negligible for helped, new in scores if helped > 10 * negligible]
     return len(found_nothing) >= MIN_SCORERS and _is_majority(found_nothing)
@@ -219,10 +226,10 @@ def _idle_note(members: Sequence[str], rounds: IdleRounds) -> str:
 
 
 def _indistinct(accounts: Sequence[Merit]) -> str | None:
-    """Return a notice if the scores are too uncertain to tell the members' contributions apart; otherwise None.
+    """Return a notice if the scores are too uncertain to show which members helped the model more; otherwise None.
 
-    That is so if all contributions are near average, and the scores are so uncertain that even a member that did not
-    help would be near average.
+    `accounts` has each member's cumulative scores. The notice is given if all members are rated near average, and the
+    validators disagree so much that even a member that did not help at all would be rated near average.
     """
     is_doubtful = all(merit_rule.neutral_points(each.helped) >= _DOUBTFUL * each.helped.typical for each in accounts)
     is_level = all(abs(merit_rule.unscaled_contribution(each) - AVERAGE) <= _NEAR_AVERAGE for each in accounts)

@@ -19,7 +19,7 @@ from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
 def newest_of(ledger: FLLedger, name: str) -> Task | None:
-    """Return the newest task in the series `name`, `name-2`, `name-3` and so on; None if there is none."""
+    """Return the highest-numbered task among those with the IDs `name`, `name-2`, `name-3` and so on, or None."""
     numbered = {number: task for task in ledger.tasks() if (number := _number(task.id, name))}
     return numbered[max(numbered)] if numbered else None
 
@@ -48,10 +48,10 @@ def _number(task: str, name: str) -> int:
 
 
 def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str]) -> str:
-    """Return a warning if continuing a masked task without the `absent` trainers would reveal a member's update.
+    """Return a warning if continuing a task without the `absent` trainers would expose an update; otherwise "".
 
-    The sums of the new task, called `name`, can be compared with those of earlier tasks. The warning names the members
-    concerned and the option that accepts the risk. It is "" if no such disclosure is found.
+    With secure aggregation, comparing the sums of the new task, `name`, with those of earlier tasks can isolate one
+    member's update. The warning names the members concerned, and the command-line option that accepts this risk.
     """
     if task.masking is None or not _can_continue(task, absent) or _becomes_plain(task, absent):
         return ""
@@ -72,10 +72,10 @@ def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str])
 
 
 def without_command(task: Task, name: str, absent: Collection[str], *, accept: bool = False) -> str | None:
-    """Return the command that continues a task without the absent trainers; None if it cannot be continued.
+    """Return the command line that continues a task as the new task `name`, without the trainers in `absent`.
 
-    If `disclosure` says that the new task would reveal an update, pass `accept`, which adds the option that waives this
-    check, and show that warning with the command.
+    Return None if the task cannot be continued. `accept` adds the option that permits the new task even if it would
+    expose a member's update. Set it if the function `disclosure` returns a warning, and show that warning too.
     """
     if not _can_continue(task, absent):
         return None
@@ -101,5 +101,5 @@ def _can_continue(task: Task, absent: Collection[str]) -> bool:
 
 
 def _becomes_plain(task: Task, absent: Collection[str]) -> bool:
-    """Return whether a masked task would have too few trainers for secure aggregation without the absent ones."""
+    """Return whether a task that uses secure aggregation would have too few trainers for it without `absent`."""
     return task.masking is not None and len(set(task.trainers).difference(absent)) < MIN_GROUP_SIZE

@@ -12,7 +12,7 @@ _MANY = 9
 
 
 def trust_notice(task: Task) -> str:
-    """Return in a sentence who checks a task, and how many of them could commit a wrong model."""
+    """Return a sentence that names a task's validators, and says how many must collude to commit a wrong model."""
     count = len(task.validators)
     return organisations(task.validators) + f" check{'s' * (count == 1)} it: {quorum_risk(task.q, count)}"
 

@@ -22,30 +22,31 @@ SINGLE, TWO, SEVERAL = "alone", "two", "several"
 
 
 def who_reads(task: Task, member: str | None = None, known: MaskedTasks | None = None) -> tuple[str, ...]:
-    """Return phrases that tell users who can read the updates or totals that organisations send in a task.
+    """Return phrases that tell users who can read the model updates or statistical totals that are sent in a task.
 
     Args:
         task: The task.
         member: MSP ID of the trainer to whom the phrases are addressed; None to describe the task in general.
-        known: The masked tasks on the ledger. Without them, what several tasks reveal together is not described.
+        known: The ledger's other tasks that use secure aggregation. If given, the phrases also say what a member could
+            learn by comparing the sums of several tasks.
     """
     return tuple(clause for _, clause in who_learns(task, member, known))
 
 
 def who_learns(task: Task, member: str | None, known: MaskedTasks | None = None) -> tuple[tuple[str, str], ...]:
-    """Return (level, phrase) pairs that tell users who can read the updates or totals that are sent in a task.
+    """Return (level, phrase) pairs, in which each phrase tells users who can read something that is sent in a task.
 
-    The level says what it takes: `SINGLE` (one member), `TWO` (two colluding members) or `SEVERAL` (a member that
-    compares tasks). The phrases are those of `who_reads`.
+    The level says who is needed to read it: `SINGLE` for one member, `TWO` for two colluding members, or `SEVERAL` if
+    the sums of several tasks must be compared. `who_reads` returns the same phrases without the levels.
     """
     return tuple(_visibility_clauses(task, member if member in task.trainers else None, known))
 
 
 def _visibility_clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Iterator[tuple[str, str]]:
-    """Yield (level, clause) pairs that tell users who can read what in a task.
+    """Yield (level, phrase) pairs, in which each phrase tells users who can read something that is sent in a task.
 
-    The level says what it takes: one member (`SINGLE`), two colluding members (`TWO`), or a comparison of several tasks
-    (`SEVERAL`). The clause is part of a sentence.
+    The level says who is needed to read it: `SINGLE` for one member, `TWO` for two colluding members, or `SEVERAL` if
+    the sums of several tasks must be compared.
     """
     counts = task.model.kind == COUNTS
     if task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):

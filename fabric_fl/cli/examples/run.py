@@ -77,7 +77,7 @@ class Outcome:
 
     @property
     def verdict(self) -> str:
-        """Return how the common model's error compares with that of the own model, such as "12% better"."""
+        """A phrase such as "12% better" that compares the federated model's error with the local model's."""
         change = 1 - self.common / self.alone
         if abs(change) < _NEGLIGIBLE_CHANGE:
             return "no difference"
@@ -114,7 +114,11 @@ class RunningExample:
 
     @property
     def measure(self) -> str:
-        """Return the name of the measure that `error` computes: typical error in the target's unit, or log loss."""
+        """The label under which the models' errors are shown to the user.
+
+        It is "typical error" (the root mean squared error) with the unit for a numeric target, and otherwise "log
+        loss".
+        """
         if not isinstance(self._target, Number):
             return "log loss"
         return f"typical error in {self._target.unit}" if self._target.unit else "typical error"
@@ -170,9 +174,10 @@ class RunningExample:
         )
 
     def compared(self, losses: Mapping[Path, float]) -> list[Outcome]:
-        """Train each organisation's own model, and return its error beside the common model's, with its payment.
+        """Train a model on each organisation's data only, and compare its error with that of the federated model.
 
-        `losses` has the common model's held-out loss for each organisation's folder.
+        Return an `Outcome` per organisation, with both errors and the tokens that the organisation was paid. `losses`
+        has the federated model's held-out loss at each organisation, keyed by the organisation's folder.
         """
         with open_session(next(iter(self._files))) as session:
             task = session.ledger.task(self.task)
@@ -383,4 +388,5 @@ def _wait_for_json_output(profile: Path, process: subprocess.Popen[str]) -> dict
 
 
 def _process_log_path(profile: Path) -> Path:
+    """Return the path of the log file for the process of the organisation whose folder is `profile`."""
     return profile.parent.parent / f"{profile.name}.log"

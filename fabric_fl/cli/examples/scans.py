@@ -98,6 +98,7 @@ def _importing_from(folder: Path) -> Iterator[None]:
 
 
 def _wait_for_processes(processes: Processes) -> None:
+    """Wait for each clinic's process to end; raise `ExampleError` if one has failed."""
     for profile, process in processes.items():
         wait_for_output(profile, process)
 
@@ -117,6 +118,7 @@ def _train_local_model(file: Path) -> Any:
 
 
 def _predict_digits(net: Any, held_out: scans.Scans) -> Any:
+    """Return the class that a PyTorch network predicts for each held-out image, as a numpy array."""
     import torch
 
     with torch.no_grad():

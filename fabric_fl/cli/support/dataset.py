@@ -15,10 +15,12 @@ if TYPE_CHECKING:
 
 
 def trainer_for(kind: str, data: Path, holdout: Path | float | None, reading: ReadingOptions | None = None) -> Trainer:
-    """Return a trainer for models of this kind, on the examples in `data` and scoring on those in `holdout`.
+    """Return a `Trainer` for models of this kind, which trains on the file `data` and evaluates on `holdout`.
+
+    `holdout` is a second file, or the share of the records in `data` to hold out.
 
     Raises:
-        DataError: A file is missing, or holds something other than two arrays of numbers.
+        DataError: An .npz file is missing, or holds something other than two arrays of numbers.
         ModelError: No trainer is known for the kind (FL-MODEL-KIND).
     """
     examples, held_out = load_npz(data), load_npz(holdout, held_out=True)
@@ -28,10 +30,12 @@ def trainer_for(kind: str, data: Path, holdout: Path | float | None, reading: Re
 def devices_trainer(
     folder: Path, listen: str, holdout: Path | None, reading: ReadingOptions | None, **rules: int
 ) -> DeviceTrainer:
-    """Return a trainer for an organisation's devices, scoring on the examples in `holdout`.
+    """Return a trainer that lets the devices registered in `folder` do the organisation's training.
+
+    The devices connect to the address `listen`. Models are evaluated on the examples in the file `holdout`.
 
     Raises:
-        DataError: The file is missing, or holds something other than examples.
+        DataError: The file `holdout` is missing, or holds something other than examples.
         DeviceError: No device is registered, or the address cannot be listened on.
     """
     from fabric_fl.devices import DeviceTrainer

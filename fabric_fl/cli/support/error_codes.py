@@ -142,10 +142,11 @@ class _Module:
         return None
 
     def passed(self, message: ast.expr | None, remedy: ast.expr | None) -> Iterator[list[ast.expr | None]]:
-        """Yield the possible `[message, remedy]` pairs of an error that the source code raises, as AST expressions.
+        """Yield the `[message, remedy]` pairs, as AST expressions, that one error in the source code can have.
 
-        The first pair is the one given. If the message is a parameter of the enclosing function, one more pair follows
-        for each call of that function in this file, with the call's arguments substituted.
+        The first pair is the two arguments themselves. If `message` is a parameter of the enclosing function, that
+        function is a helper that builds errors. One more pair then follows for each call of it in this source file,
+        with the call's arguments substituted.
         """
         yield [message, remedy]
         if not isinstance(message, ast.Name) or (function := self._enclosing_function(message)) is None:
@@ -299,5 +300,6 @@ def _identifier_of(node: ast.expr) -> str:
 
 
 def _append_if_new(texts: list[str], text: str) -> None:
+    """Append `text` to the list, unless it is empty or already in the list."""
     if text and text not in texts:
         texts.append(text)

@@ -46,7 +46,11 @@ class FolderJoining:
 
     @property
     def state(self) -> str:
-        """The newcomer's current step in joining a network: "new", "invited", "preparing", "asked" or "member"."""
+        """How far the organisation has got with joining a network.
+
+        It is "new" without an invitation, then "invited", "preparing" while its request is being made, "asked" while it
+        waits for the members' votes, and finally "member".
+        """
         if self._profile is not None:
             return "member"
         if self._request is not None:
@@ -55,14 +59,21 @@ class FolderJoining:
 
     @property
     def needs(self) -> Sequence[str]:
-        """The form fields that the newcomer must fill in besides its name: "host", "blobs", both or none."""
+        """The extra form fields that an organisation must fill in to join this network.
+
+        "host" is the host name at which members can reach it, and "blobs" the URL from which they fetch its updates.
+        Only an invitation to a Hyperledger Fabric network needs either.
+        """
         if self.invitation is None or self.invitation.engine != "fabric":
             return ()
         return ("host", "blobs") if self._newcomer().needs_address else ("blobs",)
 
     @property
     def words(self) -> Sequence[str]:
-        """The six verification words of the join request, which the newcomer reads aloud to the voting members."""
+        """The six words that identify the organisation's request to join the network; empty if there is no request yet.
+
+        The applicant reads them aloud to the members that vote on its admission, to prove that the request is its own.
+        """
         return self._request.words if self._request else ()
 
     @property
@@ -72,7 +83,7 @@ class FolderJoining:
         return f"fabric-fl coordinator serve --sign --profile {profile}"
 
     def take(self, content: str) -> None:
-        """Save an invitation, after checking that it has not expired."""
+        """Save the text of an invitation to join a network as a file, after checking that it has not expired."""
         invitation = Invitation.from_bytes(content.encode())
         invitation.check_not_expired(datetime.datetime.now().astimezone().date())
         write_atomically(self._invitation_file, invitation.to_bytes())
@@ -86,7 +97,11 @@ class FolderJoining:
         return " ".join([validation.sentence, *notes, "Nothing has been sent."])
 
     def ask(self, name: str, contact: str, host: str, blobs: str) -> None:
-        """In a thread, prepare the newcomer's part of the network, send the request, and wait for the vote."""
+        """Apply to join the network, in a background thread; do nothing if an application is already under way.
+
+        The thread prepares the organisation's request, sends it, waits for the members to vote for admission, and then
+        starts the organisation's nodes. `blobs` is the URL from which the members will fetch its updates.
+        """
         self._require_invitation()
         if self._preparing or self._request is not None:
             return
@@ -102,10 +117,11 @@ class FolderJoining:
         self._run_in_background(prepare)
 
     def request(self) -> bytes:
-        """Return the content of request.fl, for the member that sent the invitation."""
+        """Return the bytes of request.fl, the file with which this organisation applies to join the network."""
         return self._request_file.read_bytes()
 
     def _require_invitation(self) -> Invitation:
+        """Return the saved invitation to join a network; raise `FabricFLError` if there is none yet."""
         if self.invitation is None:
             raise FabricFLError(
                 "there is no invitation yet", code="FL-JOIN-INVITATION", remedy="Choose the file invitation.fl first."
@@ -113,7 +129,7 @@ class FolderJoining:
         return self.invitation
 
     def _newcomer(self) -> Newcomer:
-        """Return the `Newcomer` that carries out the steps of joining for the saved invitation."""
+        """Return a `Newcomer`, the object that prepares and sends the request to join the network."""
         return Newcomer(self._require_invitation(), self._home, notify=logger.info)
 
     def _await_admission_and_start(self) -> None:

@@ -21,15 +21,18 @@ if TYPE_CHECKING:
 def chosen_population(
     name: str | None, file: Path, schema: str, reading: ReadingOptions, profile: Path | None, *, is_question: bool
 ) -> Population | None:
-    """Return the patient population for a drafted task's plan; None unless the analyst names or confirms one.
+    """Return the named group of patients (population) that a new task is about, prompting for it on a terminal.
+
+    The name tells organisations which earlier analyses concern the same patients. Return None if the user gives none.
 
     Args:
         name: The value of `--population`: the name or ID of an earlier population, or a new name.
-        file: The analyst's table.
+        file: The table from which the task is drafted.
         schema: The drafted schema, as YAML.
-        reading: How the table is read.
-        profile: The organisation's folder. Without it, no earlier questions are known.
-        is_question: Whether the draft is an analysis. Only then is the analyst asked to name the first population.
+        reading: Options for parsing the table.
+        profile: The organisation's folder. Without it, earlier populations cannot be looked up on the ledger.
+        is_question: Whether the task is a statistical analysis. If so, the user is prompted even if no earlier
+            population is known.
     """
     known, proposal = ((), None) if profile is None else _earlier_populations(file, schema, reading, profile)
     proposed = None if proposal is None else proposal.population
@@ -57,7 +60,10 @@ def chosen_population(
 def _earlier_populations(
     file: Path, schema: str, reading: ReadingOptions, profile: Path
 ) -> tuple[Sequence[Population], Proposal | None]:
-    """Return the patient populations of earlier analyses, and a proposal which one this table is about, if any."""
+    """Return the named groups of patients (populations) of earlier analyses, and a guess which one `file` describes.
+
+    The guess is None if there are no earlier populations, or if the table cannot be read with the drafted schema.
+    """
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.data import SchemaError
     from fabric_fl.data.schemafile import schema_of
@@ -87,4 +93,5 @@ def _find_or_create_population(name: str, known: Sequence[Population]) -> Popula
 
 
 def _print_to_stderr(text: str) -> None:
+    """Print a line of text to stderr."""
     click.echo(text, err=True)

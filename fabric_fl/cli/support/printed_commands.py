@@ -62,7 +62,7 @@ def home_or_profile(command: F) -> F:
 
 
 def is_named_by_profile() -> bool:
-    """Return whether the present command's network was named with --profile."""
+    """Return whether the user passed --profile to the running command to identify the network, instead of --home."""
     return click.get_current_context().meta.get(_MEMBER) is not None
 
 

@@ -120,7 +120,7 @@ def _lost_rounds(replay: TaskReplay) -> list[int]:
 
 
 def _expired_rounds(replay: TaskReplay) -> list[int]:
-    """Return the numbers of the rounds whose files were deleted because the task's retention horizon has passed."""
+    """Return the numbers of the rounds that an audit could not recompute because they are older than files are kept."""
     return [round_.number for round_ in replay.rounds if round_.past]
 
 

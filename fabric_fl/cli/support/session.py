@@ -53,7 +53,7 @@ class Session:
 
     @cached_property
     def spending(self) -> Spending:
-        """The organisation's privacy budgets, as the ledger has them."""
+        """An object that reads from the ledger what the organisation has spent of its privacy budgets."""
         from fabric_fl.jobs.privacy_budget import Spending
 
         return Spending(self.msp_id, self.ledger, None)
@@ -90,7 +90,10 @@ class _ConnectedSession(Session):
 
     @cached_property
     def spending(self) -> Spending:
-        """The organisation's privacy budgets, backed by the ledger and by its local file of what was spent."""
+        """An object that tracks how much of its differential privacy budgets the organisation has spent.
+
+        It uses both the ledger and the organisation's local file of what was spent.
+        """
         from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 
         return Spending(self.msp_id, self.ledger, SpentFile.of(self._profile), partial(click.echo, err=True))

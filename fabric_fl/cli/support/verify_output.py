@@ -87,14 +87,15 @@ def _dissent_row(finding: Finding) -> Row:
 
 
 def _escape_control_characters(text: str) -> str:
+    """Replace unprintable characters with Python escapes, so that untrusted text cannot control the terminal."""
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)
 
 
 def _verdict_label(verification: Verification) -> str:
-    """Return the verdict of `audit verify` in a few words.
+    """Return the overall result of `audit verify` as a short label.
 
-    It is "DOES NOT HOLD" if a check failed, and "holds" if all passed. It is "the chain holds" if the checks passed but
-    some rounds could not be recomputed.
+    The label is "DOES NOT HOLD" if a check of the exported evidence failed, and "holds" if all passed. It is "the chain
+    holds" if the checks, including those of the ledger's blocks, passed but some rounds could not be recomputed.
     """
     if not verification.holds:
         return "DOES NOT HOLD"
@@ -102,9 +103,10 @@ def _verdict_label(verification: Verification) -> str:
 
 
 def _verdict_scope(verification: Verification, compare: bool) -> str:
-    """Return a note on how many rounds `audit verify` recomputed, and on what it does not prove; "" if it ended early.
+    """Return a note on how many rounds `audit verify` recomputed, and on what a successful verification does not prove.
 
-    With `compare`, the note asks the user to compare the export's root certificates with trusted ones.
+    With `compare`, the note also asks the user to compare the exported root certificates with trusted ones. It is "" if
+    the verification stopped before it reached the rounds.
     """
     count = len(verification.rounds) + len(verification.unchecked)
     if not verification.tip or not (verification.holds or count):  # The verification stopped early.

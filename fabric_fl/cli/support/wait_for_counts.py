@@ -24,18 +24,18 @@ _POLL_S = 0.5
 def await_counts(
     counted: Callable[[], TaskDraft | None], ledger: FLLedger, msp_id: str, name: str, profile: Path, again: str
 ) -> TaskDraft:
-    """Wait until all organisations have counted their records, and return the draft with the counts.
+    """Wait until all organisations have counted their records for a new task; return the task's draft with the counts.
 
-    The organisations that are still missing are printed to stderr.
+    Meanwhile, print to stderr which organisations are still missing. On Ctrl-C, exit with status 130.
 
     Args:
-        counted: Returns the draft with all counts, or None while some are missing. Its first call creates the counting
-            task.
-        ledger: The contract.
+        counted: Function that returns the draft with all counts, or None while some are missing. Its first call
+            creates the preliminary task that collects the counts.
+        ledger: The client of the ledger.
         msp_id: MSP ID of the task's creator.
-        name: ID of the counting task.
-        profile: The creator's folder.
-        again: The command that resumes after an interruption.
+        name: ID of the preliminary task.
+        profile: The folder with the creator's connection profile.
+        again: The command line that the user is told to run to resume after Ctrl-C.
     """
     from fabric_fl.jobs.retry import LedgerOutage
 
@@ -59,7 +59,10 @@ def await_counts(
 
 
 def missing_lines(ledger: FLLedger, msp_id: str, name: str, profile: Path) -> Iterator[str]:
-    """Yield lines that name the organisations for which a counting task waits, and their commands."""
+    """Yield lines that name the organisations that have yet to count their records, and the command each must run.
+
+    `name` is the ID of the preliminary task that collects these counts before the main task is created.
+    """
     from fabric_fl.ledger.waiting import missing
 
     status = ledger.status(name)

@@ -104,11 +104,11 @@ class ConnectedOrganisation:
 
     @property
     def has_devices(self) -> bool:
-        """Whether the organisation has a register of devices that train on its behalf."""
+        """Whether the organisation has a registry file of devices, the machines that train on its behalf."""
         return self._register is not None and (self._register / FILE).exists()
 
     def devices(self) -> Devices:
-        """Return the organisation's devices and their last round."""
+        """Return the devices registered to train for this organisation, and the record of their latest round."""
         if self._register is None or not self.has_devices:
             return Devices()
         with Register(self._register) as register:
@@ -119,9 +119,11 @@ class ConnectedOrganisation:
         return decline(self._session.ledger, task)
 
     def create(self, draft: TaskDraft) -> Task:
-        """Create a task as the organisation; if it needs initial counts, create and return the counting task.
+        """Create a drafted task on the ledger as this organisation, and return it.
 
-        A background thread then creates the task itself, provided that this process still runs.
+        If the organisations must first count their records, create and return the preliminary task that collects these
+        counts instead. A background thread creates the main task once they are complete, if this process is still
+        running.
         """
         session = self._session
         ready = count_data(session.ledger, session.store, session.reader, draft)
@@ -159,7 +161,7 @@ class ConnectedOrganisation:
         return self._failures.get(task, "")
 
     def _create_if_counted(self, draft: TaskDraft) -> bool:
-        """Create the task if all organisations' initial counts are in, and return whether they were."""
+        """Create the drafted task if all organisations have sent their record counts; return whether it was created."""
         session = self._session
         ready = count_data(session.ledger, session.store, session.reader, draft)
         if ready is not None:

@@ -60,15 +60,16 @@ class Plan:
 
     @property
     def requires_answers(self) -> bool:
-        """Return whether an organisation must answer all open questions about its table before it takes part.
+        """Return whether an organisation must resolve all ambiguities in its table before it joins this analysis.
 
-        If the analysis plan uses only fields that earlier releases of fabric-fl had, open questions are only warnings.
+        Earlier releases of fabric-fl only warned about ambiguities. That remains so for a plan that those releases
+        could have written, which is one that uses none of the fields that were added since.
         """
         return bool(self.to_json().keys() - _EARLIER_FIELDS)
 
     @property
     def has_lapsed(self) -> bool:
-        """Return whether the deadline `until` has passed in every time zone."""
+        """Return whether the last day on which organisations can join (`until`) has ended in every time zone."""
         today = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=12)
         return bool(self.until) and today.date().isoformat() > self.until
 
@@ -115,7 +116,10 @@ def plan_of(place: Field) -> Plan:
 
 
 def _parse_design(place: Field) -> dict[str, bool]:
-    """Parse a plan's `design` field: the yes-or-no answers about how the study was designed."""
+    """Parse an analysis plan's `design` field: true-or-false facts about the study that no table shows.
+
+    An example is whether there are competing events. `DESIGN` lists the keys.
+    """
     return {key: answer.boolean() for key, answer in place.mapping((), DESIGN).items()}
 
 
@@ -131,6 +135,7 @@ def _parse_impossible_levels(place: Field) -> dict[str, tuple[str, ...]]:
 
 
 def _parse_time_horizon(place: Field) -> float:
+    """Parse an analysis plan's `at` field: the positive follow-up time up to which risks are compared."""
     time = place.number()
     if not 0 < time < 10**9:
         raise place.error(f"expected a time after 0 in the unit of the time column, such as 365, found {time}")
@@ -138,6 +143,7 @@ def _parse_time_horizon(place: Field) -> float:
 
 
 def _parse_survival_curve_options(place: Field) -> dict[str, Any]:
+    """Parse an analysis plan's `curves` field, which needs `time` and may have `by` and `step`, into a dict."""
     place.mapping(("time",), ("by", "step"))
     options: dict[str, Any] = place.json()
     return options

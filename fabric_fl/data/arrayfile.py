@@ -128,6 +128,7 @@ class ArrayFile:
             raise TableError(f"{self.path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from error
 
     def _read_consecutive_rows(self, file: Any, first: int, count: int) -> Array:
+        """Read `count` rows of the array from the open .npy file, starting at the row index `first`."""
         file.seek(self._start + first * self._row)
         rows = np.empty(count * self._row, np.uint8)
         done = 0
@@ -138,6 +139,7 @@ class ArrayFile:
         return rows.view(self.dtype).reshape(count, *self.shape[1:])
 
     def _file_changed_error(self) -> TableError:
+        """Build the `TableError` which says that the .npy file has changed since it was opened."""
         return TableError(f"{self.path} has changed since it was opened", code="FL-DATA-SHAPE", remedy=_PACK_AGAIN)
 
 

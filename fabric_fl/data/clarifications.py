@@ -87,7 +87,10 @@ _CODE = re.compile(r"-?[0-9]{1,15}(\.[0-9]{1,9})?")
 
 
 def without_options(text: str) -> str:
-    """Return a message for a web page: without the clauses that name a command's options or a schema's fields."""
+    """Shorten an error message for a web page, by cutting off the advice that applies only to the command line.
+
+    The message ends before the first clause that names an option such as `--unit`, or a setting in the schema file.
+    """
     option = re.search(r"(?<![\w-])--[a-z]|`\w+: \w+` in the schema", text)
     if option is None:
         return text

@@ -52,7 +52,8 @@ def count(table: Table) -> Counts:
 def count_rounded(table: Table, uniform: KeyedUniform) -> Counts:
     """Return a histogram of each column, with every count randomly rounded to a multiple of three.
 
-    The layout is that of `count`. Small counts are not suppressed.
+    Each histogram starts with the number of missing values, followed by one count per bin or level. Small counts are
+    not suppressed.
 
     Raises:
         TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MAX_COUNT` (FL-DATA-SIZE).
@@ -80,7 +81,7 @@ def _check_max_count(counted: Counts) -> None:
 def require_enough(table: Table, least: int, which: str = "complete ") -> None:
     """Raise `TableError` if a table has fewer than `least` records, the minimum for an organisation to take part.
 
-    `which` is the word that describes the records in the error message, with a trailing space.
+    `which` is the adjective before "records" in the error message, with a trailing space: "complete ", or "" for none.
 
     Raises:
         TableError: FL-DATA-TOO-FEW.
@@ -125,7 +126,11 @@ def _microaggregated_histogram(column: Number, values: npt.NDArray[np.int64], le
 
 
 def _pool_rare_levels(counts: list[int], least: int) -> list[int]:
-    """Return `[rare, levels…]`. The smallest levels are pooled as rare until no count is from 1 to `least - 1`."""
+    """Merge a category's smallest level counts into one "rare" count, so that none is from 1 to `least - 1`.
+
+    Return the rare count, followed by the count of each level, which is 0 for a merged level. The rare count itself is
+    returned as 0 if it is still below `least`.
+    """
     rare = 0
     remaining = list(counts)
     for index in sorted(range(len(counts)), key=lambda position: (counts[position], position)):
@@ -137,12 +142,12 @@ def _pool_rare_levels(counts: list[int], least: int) -> list[int]:
 
 
 def join(counts: Counts, schema: Schema) -> list[int]:
-    """Return the counts of all columns as one list, in the schema's order."""
+    """Concatenate the histograms of all columns into one flat list of counts, in the schema's order."""
     return [number for column in schema.columns for number in counts[column.name]]
 
 
 def split(numbers: Sequence[int], schema: Schema) -> Counts:
-    """Split one list of counts by column: the inverse of `join`."""
+    """Split a flat list of histogram counts into one histogram per column of the schema: the inverse of `join`."""
     parts, start = {}, 0
     for column in schema.columns:
         parts[column.name] = tuple(numbers[start : start + width(column)])
@@ -153,9 +158,9 @@ def split(numbers: Sequence[int], schema: Schema) -> Counts:
 def scaling_constants(column: Number, counts: Mapping[str, Sequence[int]] | None) -> tuple[str, str]:
     """Return the centre and scale that standardise a numeric column, as decimal text that is equal on every machine.
 
-    They are the middle and half the width of the schema's `usual` range. Without one, they are the mean and standard
-    deviation of the histogram, with a scale of at least a quarter of a bin. Without counts, they follow from the
-    plausible range.
+    If the schema gives the column a typical range (`usual`), they are its middle and half its width. Otherwise they are
+    the mean and standard deviation of the column's histogram in `counts`, with a scale of at least a quarter of a bin.
+    Without a histogram, they are the middle and a quarter of the width of the plausible range.
     """
     if column.usual is not None:
         start, end = map(Fraction, column.usual)
@@ -177,6 +182,7 @@ def scaling_constants(column: Number, counts: Mapping[str, Sequence[int]] | None
 
 
 def _format_as_decimal(value: Fraction) -> str:
+    """Format a fraction as decimal text, rounded to `_DIGITS` places and without trailing zeros."""
     steps = round(value * 10**_DIGITS)
     sign, digits = "-" * (steps < 0), f"{abs(steps):0{_DIGITS + 1}d}"
     return f"{sign}{digits[:-_DIGITS]}.{digits[-_DIGITS:]}".rstrip("0").rstrip(".")

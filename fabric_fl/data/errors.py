@@ -76,7 +76,7 @@ class Problem:
         return cls(question.sentence, column=column, question=question)
 
     def describe(self, values: bool) -> str:
-        """Return the problem's message, followed by the file's content if `values` is true."""
+        """Return the problem's message; if `values` is true, append the offending text from the file."""
         return f"{self.text}: {self.shown}" if values and self.shown else self.text
 
     told = describe  # Released programs use this name.

@@ -65,14 +65,13 @@ def read_identifiers(
 
 
 def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = None) -> tuple[int, Integers] | None:
-    """Return how ID-like the header of a table's patient ID column is, and the distinct hashes of the column's IDs.
+    """Return (rank of the ID column's header, distinct hashed patient IDs) for a table; None if it has no IDs.
 
-    The first element is the header's `id_header_rank`, where 0 is most like an ID. The IDs come from the column that
-    the schema declares as `group`, or else from a column of the file whose header suggests IDs. The result is None if
-    there are no IDs.
+    The rank, from `id_header_rank`, says how surely the header names a patient ID: 0 is surest. The IDs come from the
+    schema's ID column (`group`), or else from a column of the file whose header suggests IDs.
 
     Args:
-        data: The table's file or DataFrame. Cursors and packed tables cannot be read again.
+        data: The table's file or DataFrame. A database cursor or a folder from `data pack` is not searched for IDs.
         table: The table that was read from `data`.
         options: The table's reading options.
     """
@@ -108,6 +107,7 @@ def _column_index(header: Row, name: str) -> int:
 
 
 def _cells_as_text(column: Sequence[object]) -> Iterator[str]:
+    """Yield a column's cells as strings: text unchanged, and numbers or dates as their normalised text."""
     for cell in column:
         yield cell if isinstance(cell, str) else word_of(cell)
 

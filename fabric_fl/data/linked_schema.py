@@ -55,7 +55,10 @@ class LinkedParty:
     name: str | None = None
 
     def to_json(self) -> dict[str, Any]:
-        """Return the party's owner, record limit and identifier headers as JSON, for a task's `data` field."""
+        """Return this party of a linked analysis as JSON, for storing in the task on the ledger.
+
+        It names the organisation, the most records that it contributes, and the headers by which people are matched.
+        """
         fields: dict[str, Any] = {"from": self.owner, "records": self.records, "people": dict(self.people)}
         fields |= {"missing": list(self.missing)} if self.missing else {}
         return fields | ({"name": self.name} if self.name else {})
@@ -111,7 +114,7 @@ class LinkedLayout:
         )
 
     def levelled(self, schema: Schema) -> Schema:
-        """Return the schema in which each numeric column with cut points is a category."""
+        """Return a copy of the schema in which numeric columns that have cut points become categories of intervals."""
         return replace(schema, columns=tuple(self.levels_of(column) for column in schema.columns))
 
     def levels_of(self, column: Column) -> Column:
@@ -158,10 +161,12 @@ class _ColumnCollector:
 def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Schema, LinkedLayout]:
     """Read the files in which each party of a linked analysis describes its columns, and combine them.
 
+    Return the schema of all columns, and a `LinkedLayout`, which says who holds each column and how people are matched.
+
     Args:
-        paths: The part files, one per organisation.
+        paths: The files, one per organisation.
         link: The task file's `link` field, which says how people are matched.
-        trusted: Whether the task file says `numbers: trusted`.
+        trusted: Whether numeric columns may be used without dividing them into categories (`numbers: trusted`).
 
     Raises:
         CrossingFileError: A file is invalid. The message names file, line and field.
@@ -194,7 +199,9 @@ def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Sc
 
 
 def linked_schema_of(root: Field) -> tuple[Schema, LinkedLayout]:
-    """Parse the schema and layout of a linked analysis from the `data` field of its task on the ledger.
+    """Parse the `data` field of a linked analysis (vertical federated learning), as its task has it on the ledger.
+
+    Return the schema of all columns, and a `LinkedLayout`, which says who holds each column and how people are matched.
 
     Raises:
         CrossingFileError: The field is not a valid linked schema.
@@ -226,21 +233,25 @@ def linked_schema_of(root: Field) -> tuple[Schema, LinkedLayout]:
 
 
 def proposed_cuts(usual: tuple[str, str]) -> list[str]:
-    """Return three cut points for a numeric column: the ends and the middle of its usual range."""
+    """Return three cut points that divide a numeric column into categories: both ends and the middle of `usual`.
+
+    `usual` is the range in which the schema expects two thirds of the column's values.
+    """
     start, end = map(Fraction, usual)
     return [_format_cut_point(value) for value in (start, (start + end) / 2, end)]
 
 
 def _format_cut_point(value: Fraction) -> str:
+    """Format a cut point as text: an integer exactly, and any other number with six significant digits."""
     return f"{Decimal(value.numerator) / Decimal(value.denominator):.6g}" if value.denominator > 1 else str(value)
 
 
 def _validate_linked_schema(schema: Schema, crossing: LinkedLayout) -> None:
     """Reject a linked analysis (vertical federated learning) unless it has two to four parties, each with a column.
 
-    Each numeric column must also have cut points that divide it into categories, because a party that invents numbers
-    could learn individuals' outcomes. The exception is a column with a `usual` range in a task that says
-    `numbers: trusted`.
+    Each numeric column must also have cut points that divide it into categories. Otherwise a dishonest party could
+    submit crafted numbers that make the results reveal individuals' outcomes. The task file can waive this with
+    `numbers: trusted`, for columns whose typical range (`usual`) the schema gives.
     """
     if not 2 <= len(crossing.parts) <= 4:
         raise CrossingFileError(f"{len(crossing.parts)} organisations provide columns; expected two to four")
@@ -317,6 +328,7 @@ def _parse_cuts(place: Field, column: Column) -> tuple[str, ...]:
 
 
 def _parse_cut_point_texts(place: Field) -> Iterator[str]:
+    """Yield each entry of a column's `cuts` list as text, after checking that it is a decimal number."""
     for number in place.sequence(1, _MAX_CUTS):
         yield number.word(r"-?[0-9]{1,15}(\.[0-9]{1,15})?", "a number")
 

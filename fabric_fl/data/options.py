@@ -46,11 +46,16 @@ def split_pair(text: str, *, at_first: bool = False) -> tuple[str, str]:
 
 
 def _escape_equals_signs(name: str) -> str:
+    """Put a backslash before each `=` in a name, so that it can be part of a NAME=VALUE option."""
     return name.replace("=", "\\=")
 
 
 def merge_mappings(before: str, said: str) -> str:
-    """Combine a header's earlier mapping with a new one. Dates accumulate, because one date may serve two durations."""
+    """Return the schema columns that a header supplies, after the user maps it to `said` having mapped it to `before`.
+
+    The new mapping normally replaces the old one. If it makes the header the start or end date of a duration, earlier
+    uses as a date are kept, as in "age.until,stay.since", because one date may serve two durations.
+    """
     ends = [part for part in (*mapping_targets(before), *mapping_targets(said)) if part.endswith(_DATE_SUFFIXES)]
     return ",".join(dict.fromkeys(ends)) if before and said.endswith(_DATE_SUFFIXES) else said
 
@@ -101,9 +106,10 @@ class ReadingOptions:
 
     @property
     def answers_about_cells(self) -> dict[str, str]:
-        """Return the user's answers about how to interpret cell values, which also apply to their other tables.
+        """Return the user's answers about what cell values mean, which can be reused for the user's other tables.
 
-        Answers about rows, about swapped days and months, and about shared patients are omitted.
+        Answers that hold only for this file are omitted: those about its rows, about swapped days and months, and about
+        whether its patients belong to a population that was analysed before.
         """
         return {
             key: answer
@@ -130,7 +136,11 @@ class ReadingOptions:
         )
 
     def to_json(self) -> dict[str, Any]:
-        """Return the options as JSON. Empty `answers` are omitted, so that the digests in older approvals match."""
+        """Return the reading options as a dict for JSON, without the field `answers` if that is empty.
+
+        An approval to use a table stores a hash of these options. Omitting the empty field keeps approvals valid that
+        were given before the field existed.
+        """
         return {name: value for name, value in asdict(self).items() if value or name != "answers"}
 
     def word_codes(self, column: str, levels: Sequence[str] = ()) -> dict[str, int]:
@@ -216,7 +226,10 @@ class ReadingOptions:
 
     @staticmethod
     def words(given: Mapping[str, str | Sequence[str]], column: str) -> list[str]:
-        """Return the normalised cell texts that `given`, the `yes` or `no` option, lists for a column."""
+        """Return the normalised cell texts that the user has declared to mean yes, or to mean no, in one column.
+
+        `given` is either the `yes` or the `no` attribute of the options: it maps column names to such texts.
+        """
         words = given.get(column, ())
         return [without_zeros(folded(word)) for word in ([words] if isinstance(words, str) else words)]
 

@@ -57,7 +57,7 @@ class Exclusion:
 
     @property
     def why(self) -> str:
-        """Return the reason in words that can follow "excluded"."""
+        """Return the phrase that completes "N people were excluded", such as "because age was missing"."""
         return {
             TOO_SMALL: "because their organisation had too few complete records",
             MISSING: f"because {self.column} was missing",
@@ -90,7 +90,10 @@ class Flow(Sequence[tuple[str, int]]):
 
     @staticmethod
     def size(columns: Sequence[str], impossible: Iterable[str] = ()) -> int:
-        """Return the length of the vector of participant flow counts that each organisation contributes to the sum."""
+        """Return the length of the vector in which an organisation reports how many people it analysed and excluded.
+
+        It has a count for each possible reason for exclusion, and four further totals.
+        """
         return len(_exclusion_reasons(columns, impossible)) + 4
 
     @classmethod
@@ -225,7 +228,7 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def _of_organisations(self) -> str:
-        """The phrase that follows a count in the summary, such as "records of 3 organisations"."""
+        """The words that follow the sample size in a result's title, such as "records of 3 organisations"."""
         noun = "people" if self.records != self.analysed else "record" if self.records == 1 else "records"
         return f"{noun} of {count_of(self.organisations, 'organisation')}"
 
@@ -255,14 +258,16 @@ class OwnFlow:
         held_out: int = 0,
         impossible: Mapping[str, Mask] | None = None,
     ) -> Self:
-        """Count a table's analysed people and its excluded ones, by reason. One analysed record suffices for a person.
+        """Count how many people in a table are analysed, and how many are excluded for each reason.
+
+        A person with several records counts as analysed if at least one of them is.
 
         Args:
             table: All records, also the excluded ones.
             analysed: Which records are in the analysis.
             missing: For each column that the analysis needs, the records without a usable value.
-            held_out: How many further people are held out.
-            impossible: By column, the records in whose level the outcome cannot occur.
+            held_out: How many people are held out, in addition to those in `table`.
+            impossible: By column, the records in a category in which, by the analysis plan, the outcome cannot occur.
         """
         people = table.by_group()
         count = int(people.max(initial=-1)) + 1
@@ -307,8 +312,9 @@ class OwnFlow:
     def totals(self, chance: KeyedUniform) -> list[int]:
         """Return this organisation's counts of analysed and excluded people, as a vector to be summed with the others'.
 
-        Counts of excluded people are rounded at random, and reasons with fewer than ten people are pooled. The reasons
-        in `_PLANNED`, such as holding out records, bias no result and are never pooled.
+        Counts of excluded people are rounded at random. Reasons for exclusion that apply to fewer than ten people are
+        merged into one count. Two reasons bias no result and are never merged: being held out, and being in a category
+        in which the outcome cannot occur.
         """
         pooled = [each for each in self.exclusions if each.people < DEFAULT_MIN_COUNT and each.reason not in _PLANNED]
         small = sum(each.people for each in pooled)
@@ -328,7 +334,10 @@ def _lost(exclusions: Sequence[Exclusion]) -> int:
 
 
 def _exclusion_reasons(columns: Iterable[str], impossible: Iterable[str]) -> tuple[tuple[str, str], ...]:
-    """Return every possible (reason, column) for excluding a person, in the order of the shared counts."""
+    """Return every possible (reason, column name or "") for excluding a person from an analysis.
+
+    The order is that of the vector of counts that each organisation sends.
+    """
     planned, missing = ((IMPOSSIBLE, name) for name in sorted(impossible)), ((MISSING, name) for name in columns)
     return (*planned, (TOO_SMALL, ""), *missing, (HELD_OUT, ""), (PROTECTED, ""))
 
@@ -336,8 +345,8 @@ def _exclusion_reasons(columns: Iterable[str], impossible: Iterable[str]) -> tup
 def _round_for_publication(count: int, label: str, uniform: KeyedUniform) -> int:
     """Round a count of excluded people at random and without bias, so that the exact count is not published.
 
-    A count below ten becomes 0 or 12, and any other a multiple of three, so the result is never from 1 to 8. The same
-    label and count always round the same way.
+    A count below ten becomes 12 with probability count / 12, and otherwise 0. Any other count becomes a neighbouring
+    multiple of three. So the result is never from 1 to 8. The same label and count always round the same way.
     """
     if count >= DEFAULT_MIN_COUNT:
         return round_to_base_3(count, f"flow {label}", uniform)

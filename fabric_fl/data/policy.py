@@ -42,10 +42,10 @@ class Policy:
 
 
 def policy_of(place: Field) -> Policy:
-    """Parse a policy's specification from a field of a YAML or JSON document.
+    """Parse a reinforcement learning task's `policy` field: actions, discount, reward scale and state variables.
 
     Raises:
-        Exception: The document's own error class, with the name of the invalid field.
+        Exception: The field is invalid. The error has the class with which the YAML or JSON document was loaded.
     """
     fields = place.mapping(("actions",), ("discount", "scale", "state"))
     actions = _parse_distinct_names(fields["actions"], 2)
@@ -63,6 +63,7 @@ def policy_of(place: Field) -> Policy:
 
 
 def _parse_distinct_names(place: Field, minimum: int) -> tuple[str, ...]:
+    """Parse a list of at least `minimum` names, such as a policy's actions; reject names equal after normalisation."""
     names: dict[str, str] = {}
     for field in place.sequence(minimum):
         name = field.word(_NAME, "a name")

@@ -36,7 +36,7 @@ class Population:
 
         Args:
             name: The display name.
-            taken: IDs of populations that are known to be other people, whatever their names are.
+            taken: IDs that other populations already have. A number is appended to the new ID to avoid them.
         """
         name = " ".join(name.split())[:120]
         stem = re.sub(r"[\W_]+", "-", folded(name))[:60].strip("-") or "patients"

@@ -58,7 +58,10 @@ def round_curve(values: Iterable[float], label: str, uniform: KeyedUniform) -> l
 
 
 def keyed_uniform(key: bytes) -> KeyedUniform:
-    """Return the keyed random function (HMAC-SHA256) for an organisation's private key."""
+    """Return a function that maps a label to a repeatable pseudo-random number in [0, 1), by HMAC-SHA256 with `key`.
+
+    Counts are rounded with it, so that asking again gives the same result and the rounding cannot be averaged away.
+    """
 
     def uniform(label: str) -> float:
         """Return a pseudo-random number from 0 to below 1 that depends only on the key and the label."""

@@ -130,13 +130,13 @@ def read_table(data: Any, schema: Schema, options: ReadingOptions | None = None,
 
 
 def read_new_records(data: Any, schema: Schema, options: ReadingOptions | None = None) -> tuple[Table, Mask]:
-    """Read records for prediction. An invalid cell affects only its own record.
+    """Read a table of records to predict for. An invalid cell affects only its own record, not the whole table.
 
     Returns:
-        The table, and which of its records have a cell that does not fit. The table's doubts name these cells.
+        The table, and a mask of its records with an invalid cell. The table's warnings (`doubts`) name these cells.
 
     Raises:
-        TableError: A column is missing, or more than half of its cells do not fit.
+        TableError: A column is missing, or more than half of its cells are invalid.
     """
     examined = examine(data, schema, options, each_by_itself=True)
     table = _table_or_raise(examined)
@@ -210,7 +210,7 @@ def with_earlier_options(
         data: The table.
         schema: The columns to read.
         reading: The options for this table, which take precedence.
-        usual: The options for earlier tables. They apply to the headers and columns that this table has, too.
+        usual: The options for earlier tables. Those about other headers, or columns outside `schema`, are ignored.
 
     Raises:
         TableError: The data is not a table, or is too large.
@@ -249,7 +249,7 @@ def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = N
     """Return the headers of a table's columns that the schema does not use.
 
     Raises:
-        TableError: As `examine`.
+        TableError: The data is not a table, is too large, or is ambiguous.
     """
     if is_folder(data):
         return []
@@ -266,7 +266,7 @@ def numbered_rows(
     """Return how a file is split into cells (its `Layout`), its header row, and the numbered rows below that.
 
     Raises:
-        TableError: As `examine`.
+        TableError: The data is not a table, is too large, or is ambiguous.
     """
     chosen = options or ReadingOptions()
     layout, number, *_ = _find_best_header(
@@ -285,7 +285,7 @@ def layouts_of(
     Args:
         data: The table.
         options: Reading options that resolve ambiguities in the table.
-        schema: A schema whose words help to detect a file's encoding.
+        schema: A schema. Its column and level names, if the file contains them, help to detect the character encoding.
         any_size: Whether a text file may exceed the size limit for reading into memory.
 
     Raises:
@@ -493,7 +493,7 @@ class _RowReader:
         return Examination(table, tuple(findings.problems), notes, tuple(sorted(self._unfit)), questions)
 
     def _report_irregular_rows(self, places: Numbers) -> None:
-        """Report rows that are not records, and rows and columns that a spreadsheet hides or merges."""
+        """Report skipped rows, rows with the wrong number of cells, hidden or struck-out data, and merged cells."""
         findings, layout = self._findings, self._layout
         self._account.report(findings)
         if self._wide and self._each_by_itself:
@@ -556,7 +556,10 @@ class _RowReader:
         yield from self._blocks_of_rows(size)
 
     def _blocks_of_rows(self, size: int) -> Iterator[tuple[Numbers, RowBlock]]:
-        """Yield (row numbers, block of rows) for the remaining rows, `size` small batches at a time, without polars."""
+        """Yield (row numbers, block of rows) for the rest of the table, without using polars.
+
+        Each block joins up to `size` of the batches that `_row_batches` yields.
+        """
         while parts := list(islice(self._row_batches(), size)):
             yield np.concatenate([numbers for numbers, _ in parts]), RowBlock([columns for _, columns in parts])
 
@@ -666,7 +669,10 @@ class _RowReader:
         return sorted(kinds)
 
     def _drop_worse_formats(self, lead: int) -> None:
-        """Drop each candidate decimal mark or date order that has at least `lead` more unfit cells than the best."""
+        """Stop trying each decimal mark or date order that fits the file clearly worse than the best one.
+
+        Clearly worse means that at least `lead` more cells are invalid or implausible when parsed with it.
+        """
         for question, answers in self._possible.items():
             if len(answers) == 1:
                 continue
@@ -717,7 +723,8 @@ class _RowReader:
     def _ask_meaning(self, parser: ColumnParser, meanings: Meanings, values: Integers) -> bool:
         """Record a question to the table's owner about which unrecognised values of a yes-no column mean yes or no.
 
-        Return whether that question was recorded. Also report if `--missing` seems to have removed the yes or no value.
+        Return whether that question was recorded. Also report if the owner seems to have declared the column's word for
+        yes, or its word for no, to be a missing value by mistake (with the option `--missing`).
         """
         if left_out := meanings.missing_answer_question():
             if parser.column.name == self._schema.target:
@@ -827,6 +834,7 @@ class _RowReader:
 
 
 def _is_large_text_file(layout: Layout) -> bool:
+    """Return whether the table is a text file large enough to be worth parsing with polars."""
     return layout.text is not None and layout.text.size >= _TYPED_BYTES
 
 
@@ -845,6 +853,7 @@ def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
 
 
 def _normalise_cells_as_headers(row: Row) -> list[str]:
+    """Return a row's cells as the normalised texts by which headers are compared."""
     return [heading(word_of(cell)) for cell in row]
 
 
@@ -874,7 +883,10 @@ def _have_equal_values(one: ColumnCandidate, other: ColumnCandidate) -> bool:
 
 
 def _merged_continuation_rows(layout: Layout, positions: set[int]) -> set[int]:
-    """Return the numbers of the rows in which every cell that is read continues a merged cell: they add no record."""
+    """Return the numbers of the spreadsheet rows that only continue cells merged with the row above.
+
+    Only the columns at `positions` are considered. Such rows are not separate records.
+    """
     if not all(layout.merged.get(position) for position in positions):
         return set()
     return set.intersection(*({*chain(*layout.merged[position])} for position in positions))

@@ -74,17 +74,21 @@ class Column:
         return values + self.joins_rare
 
     def numbers(self, values: Integers, scaling: Scaling | None = None) -> Float64:
-        """Return the values as floats for a model. A numeric column is standardised with the task's `scaling`."""
+        """Return the column's integer codes as floats. Only the subclass for numeric columns uses `scaling`."""
         return values.astype(np.float64)
 
     def inputs(self, values: Integers, scaling: Scaling | None = None) -> list[Float64]:
-        """Return the model's inputs for these values, `width` arrays `[n]`; 0 where a value is missing."""
+        """Encode the column's values as model inputs: a list of float arrays `[n]`, one per input.
+
+        The first has the values, with 0 for a missing one. If the schema says `if_missing: flag`, a second array is 1
+        where the value is missing.
+        """
         given = values != missing_in(values)
         inputs = [np.where(given, self.numbers(values, scaling), 0.0)]
         return [*inputs, (~given).astype(np.float64)] if self.flagged else inputs
 
     def written(self, value: int) -> str | bool:
-        """Decode an integer value into the form that a record shows: by default, the name of its level."""
+        """Convert a stored integer code back to a readable value: in this base class, the name of its level."""
         return self.answers[value]
 
     def to_json(self) -> dict[str, Any]:
@@ -165,7 +169,10 @@ class Number(Column):
         return Fraction(1) if unit is None or unit == self.unit else Fraction(self.units[unit])
 
     def zero(self, unit: str | None) -> Fraction:
-        """Return the offset that is subtracted from a value in this unit before it is multiplied by `factor`."""
+        """Return the offset for converting from `unit` to the column's unit, such as 32 from °F to °C.
+
+        The conversion is `(value - zero(unit)) * factor(unit)`.
+        """
         return Fraction(self.zeros.get(unit or "", 0))
 
     def to_json(self) -> dict[str, Any]:
@@ -316,12 +323,15 @@ class Schema:
 
     @property
     def unscaled(self) -> tuple[str, ...]:
-        """Return the names of the numeric columns without a `usual` range, which are scaled by the initial counts."""
+        """Return the names of the numeric columns for which the schema gives no typical range (`usual`).
+
+        Such columns are standardised by histograms of all organisations' values, which a preliminary task computes.
+        """
         return tuple(column.name for column in self.columns if isinstance(column, Number) and column.usual is None)
 
     @property
     def file_columns(self) -> tuple[Column, ...]:
-        """Return all columns that are read from a file, including the group column."""
+        """Return all columns that are read from a file: the variables, and any patient or machine ID column."""
         return self.columns if self.group is None else (*self.columns, self.group)
 
     @property
@@ -334,7 +344,7 @@ class Schema:
         return self.is_for_prediction and name == self.target
 
     def column(self, name: str) -> Column:
-        """Return the definition of the column called `name`, which may be the group column."""
+        """Return the definition of the column called `name`, which may also be the patient or machine ID column."""
         return next(column for column in self.file_columns if column.name == name)
 
     def to_json(self) -> dict[str, Any]:

@@ -73,7 +73,10 @@ def schema_of(root: Field) -> Schema:
 
 
 def _parse_entry_time_column(place: Field, columns: list[Column], target: str) -> str:
-    """Parse a schema's `from` field: the name of the numeric column with the time from which a row is observed."""
+    """Parse a schema's `from` field, which names the numeric column of entry times for survival analysis.
+
+    An entry time is the time at which a record's follow-up begins (left truncation).
+    """
     name = place.word(_TEXT, "the name of a column")
     if name == target or not any(each.name == name and isinstance(each, Number) for each in columns):
         raise place.error(f"expected the number column with the time from which a row is observed, found {name!r}")
@@ -140,6 +143,7 @@ def column_of(place: Field) -> Column:
 def _parse_number_column(
     place: Field, fields: dict[str, Field], name: str, aliases: tuple[str, ...], missing: tuple[str, ...], flagged: bool
 ) -> Number:
+    """Parse and validate a numeric column of a schema file: its range, decimals, units and any start and end dates."""
     absent = [bound for bound in ("low", "high") if bound not in fields]
     if absent:
         raise place.error(f"{' and '.join(absent)} missing: what is plausible for this number anywhere?")
@@ -223,7 +227,10 @@ def _parse_join(place: Field, levels: tuple[Level, ...]) -> dict[str, str]:
 
 
 def ratio(factor: str) -> str:
-    """Return a unit factor in a form that `Fraction` accepts: 1/1.609344 becomes a ratio of integers."""
+    """Rewrite a unit conversion factor such as "1/1.609344" as a ratio of integers, which `Fraction` can parse.
+
+    A factor without "/" is returned unchanged.
+    """
     upper, _, lower = factor.partition("/")
     return str(Fraction(upper) / Fraction(lower)) if lower else factor
 
@@ -242,6 +249,7 @@ def _date_or_headers(fields: dict[str, Field], name: str) -> tuple[str, ...] | s
 
 
 def _parse_category_levels(place: Field, fields: dict[str, Field]) -> tuple[Level, ...]:
+    """Parse a categorical column's two or more levels with their aliases; reject a name that two levels share."""
     if "levels" not in fields:
         raise place.error("levels missing")
     levels, taken = [], set[str]()
@@ -267,7 +275,10 @@ def _parse_text_list(fields: dict[str, Field], name: str) -> tuple[str, ...]:
 
 
 def claim_headers(place: Field, column: Column, taken: dict[str, str]) -> None:
-    """Add a column's headers to `taken`, and reject any that another column has claimed."""
+    """Record the headers by which a schema column is recognised; raise an error if another column has one of them.
+
+    `taken` maps each normalised header to its column's name, and is updated in place.
+    """
     for name in {*map(heading, headers_of(column))}:
         if taken.setdefault(name, column.name) != column.name:
             raise place.error(f"the header {name!r} stands for {taken[name]!r} too")
@@ -285,5 +296,5 @@ def headers_of(column: Column) -> Iterator[str]:
 
 
 def units_of(column: Number) -> Iterable[str]:
-    """Return the units that the schema lists for a numeric column: its own first, then the convertible ones."""
+    """Return the unit in which a numeric column is stored, then the other units that the schema converts to it."""
     return (*([column.unit] if column.unit else []), *column.units)

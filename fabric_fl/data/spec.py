@@ -66,10 +66,10 @@ class DataSpec:
 
     @classmethod
     def from_text(cls, text: str) -> DataSpec:
-        """Parse the `data` text of a task's record on the ledger.
+        """Parse a `DataSpec` from the JSON text that a task stores in its `data` field on the ledger.
 
         Raises:
-            SchemaError: The text is malformed, or its scaling constants do not follow from its counts.
+            SchemaError: The text is malformed, or its scaling constants do not follow from its column histograms.
         """
         try:
             fields = json.loads(text)
@@ -117,7 +117,10 @@ class DataSpec:
 
     @property
     def uncounted(self) -> DataSpec:
-        """A copy of the specification without column histograms, for the preliminary task that computes them."""
+        """A copy with only the schema, analysis plan and any actions, for the task that computes column histograms.
+
+        The histograms themselves are omitted, because that preliminary task has yet to produce them.
+        """
         return DataSpec(
             self.schema, policy=None if self.policy is None else Policy(self.policy.actions), plan=self.plan
         )
@@ -132,7 +135,7 @@ class DataSpec:
         return np.stack(parts, axis=1).astype(np.float32) if parts else np.zeros((len(table), 0), np.float32)
 
     def labels(self, table: Table) -> npt.NDArray[Any]:
-        """Return what is to be predicted: 0 or 1, a level's index, or a scaled number `[n]`."""
+        """Return the target column as training labels `[n]`: 0 or 1, a level's index, or a standardised number."""
         column = self.schema.column(self.schema.target)
         values = table.values[column.name]
         return values.astype(np.int64) if column.answers else column.numbers(values, self.scaling[column.name])
@@ -157,8 +160,9 @@ class DataSpec:
 
         Args:
             record: The record's values, by header.
-            needed: Columns that must have a value; by default the property `needed`.
-            reading: The reading options of the organisation's own file. They apply to the headers that the record has.
+            needed: Columns that must have a value; by default, those without which a neural network cannot predict.
+            reading: The options with which the organisation's training file was read, such as units and header
+                mappings. They apply to the headers that the record has.
 
         Raises:
             TableError: The record lacks a column, has an unknown one, or has an invalid value.
@@ -189,7 +193,10 @@ class DataSpec:
 
 
 def _options_for_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptions:
-    """Return the reading options that apply to a record with only these headers."""
+    """Reduce a file's reading options to those for parsing one record, whose fields have the headers `names`.
+
+    Column mappings and units of other headers are dropped, and so are options about the file as a whole.
+    """
     known = set(map(heading, names))
     columns = {header: column for header, column in reading.columns.items() if heading(header) in known}
     units = {column: unit for column, unit in reading.units.items() if column in columns.values()}
@@ -205,7 +212,9 @@ def _options_for_headers(reading: ReadingOptions, names: Collection[str]) -> Rea
 
 
 def read_terms(path: Path) -> DataSpec:
-    """Read a data specification from a schema file, or from a file with a task's `data` as the ledger has it.
+    """Read a `DataSpec` (a schema, and any histograms and analysis plan) from a file.
+
+    The file is either a YAML schema, or a copy of the JSON text that a task stores in its `data` field on the ledger.
 
     Raises:
         SchemaError: The file is invalid. The message names file, line and field.

@@ -101,13 +101,13 @@ class UndeclaredIdColumn:
         return None if position is None else cls(position, str(row[position]))
 
     def add(self, cells: Iterable[object]) -> None:
-        """Count the IDs of the next records."""
+        """Add these cells of the ID column to the tally of how often each patient or machine ID occurs."""
         if len(self._counts) < _MAX_DISTINCT:
             self._counts.update(cells)
 
     @property
     def counts(self) -> Counter[object]:
-        """Return how many records each patient or machine has."""
+        """Return the number of records for each patient or machine ID, without frequent placeholders for "no ID"."""
         are_single = self._counts.total() == len(self._counts)  # Then the first are the most common, without a search.
         for cell, _ in (
             [*islice(self._counts.items(), _TOP_CELLS)] if are_single else self._counts.most_common(_TOP_CELLS)
@@ -117,7 +117,10 @@ class UndeclaredIdColumn:
         return self._counts
 
     def doubt(self) -> str | None:
-        """Return a warning if a patient or machine ID recurs although the schema names no `group`; else None."""
+        """Return a warning if patient or machine IDs recur in a column that the schema does not declare; else None.
+
+        Unless the schema names that column as its `group`, one patient's records can be both trained on and held out.
+        """
         if not are_repeated(self.counts):
             return None
         return (

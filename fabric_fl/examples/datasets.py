@@ -67,7 +67,7 @@ def table(package: str, name: str) -> Any:
 
 
 def _records(frame: Any, columns: Mapping[str, Callable[[Any], Any]]) -> list[Record]:
-    """Convert a DataFrame to a list of dicts, in which each column is computed from the row by its function."""
+    """Convert a DataFrame to one dict per row. `columns` maps each key to a function that computes it from the row."""
     return [{name: make(row) for name, make in columns.items()} for row in frame.to_dict("records")]
 
 

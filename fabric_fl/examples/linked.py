@@ -130,7 +130,10 @@ def _partial_schema_file_name(holder: Holder) -> str:
 
 
 def _people(count: int) -> dict[str, Sequence[int]]:
-    """Return the indices of the people in each organisation's table, each in a different random order."""
+    """Choose which of the loan example's `count` people each organisation knows; return their indices by its name.
+
+    Each organisation lacks a random 5% of the people, and lists the rest in a different random order.
+    """
     generator = np.random.default_rng(_SEED)
     known = {}
     for name in HOLDERS:
@@ -140,9 +143,10 @@ def _people(count: int) -> dict[str, Sequence[int]]:
 
 
 def joined_odds() -> tuple[int, list[Pooled]]:
-    """Fit the example's logistic regression on the joined tables, as a reference for the linked analysis.
+    """Fit the loan example's logistic regression on all organisations' columns in one place, with statsmodels.
 
-    Return the number of complete records, and the coefficients in the order of the task's columns.
+    This is the reference for the vertical federated result. Return the number of complete records, and the coefficients
+    in the order of the task's columns.
 
     Raises:
         ExamplesMissingError: The data or statsmodels is not installed.

@@ -108,7 +108,7 @@ def run(wear: float, rule: Rule, machines: int, days: int, seed: int | Sequence[
 
 
 def _risk(worn: Array) -> Array:
-    """Return the probability that each machine breaks down today."""
+    """Return each simulated machine's probability of breaking down within a day, given its wear."""
     return np.asarray(np.clip((worn - 0.6) / 0.8, 0, 1) ** 2)
 
 
@@ -118,17 +118,17 @@ def _state(worn: Array, work: Array) -> Array:
 
 
 def by_calendar(every: int) -> Rule:
-    """Return the policy that services a machine after a fixed number of days."""
+    """Return a maintenance rule: a function that selects the machines last serviced at least `every` days ago."""
     return lambda _state, age: age >= every
 
 
 def by_model(task: TrainingTask, model: ModelBlob) -> Rule:
-    """Return the maintenance policy of a trained model: a function that says which machines to service."""
+    """Return a function that says which simulated machines to service, by following a trained Q network."""
     return lambda state, _age: decisions(task, model, state) == 1
 
 
 def training_task(policy: Policy = POLICY) -> TrainingTask:
-    """Return the `TrainingTask` that corresponds to the task file `TASK`."""
+    """Return the training settings of the machine maintenance example, the same as in the task file that it writes."""
     return TrainingTask(
         kind=KIND,
         architecture=_initial_model().architecture,
@@ -148,7 +148,10 @@ def _initial_model() -> ModelDescription:
 
 
 def train_policy(task: TrainingTask, logs: Sequence[Log], rounds: int = ROUNDS) -> ModelBlob:
-    """Train with FedAvg on the logs in memory, with the validators' quantised arithmetic, and return the model."""
+    """Train the machine maintenance example's Q network by simulating FedAvg in this process, and return it.
+
+    Each of `logs` holds one plant's transitions. Updates are quantised before they are averaged, as on a real network.
+    """
     trainers = [LogTrainer(log) for log in logs]
     model = _initial_model().initial
     weights = [array.astype(np.float64) for array in model.tensors.arrays()]
@@ -190,7 +193,10 @@ def logs_of(seed: int) -> list[History]:
 
 
 def write_files(home: Path) -> list[Path]:
-    """Write the plants' logs and the task file for running the example on a network, and return their paths."""
+    """Write the machine maintenance example into `home`, and return the paths of its files.
+
+    They are one .npz file of simulated transitions for each industrial plant, and the task file.
+    """
     home.mkdir(parents=True, exist_ok=True)
     files = []
     for plant, days in zip(PLANTS, logs_of(0), strict=True):
@@ -202,9 +208,10 @@ def write_files(home: Path) -> list[Path]:
 
 
 def trial(seed: int, rounds: int = ROUNDS) -> list[PolicyResult]:
-    """Train and simulate the example's maintenance policies, and return each one's earnings and breakdowns.
+    """Compare machine maintenance policies on a simulated new plant; return each one's earnings and breakdowns.
 
-    The order is: the common policy, each plant's own policy, and each fixed schedule.
+    The policies are, in order: the one trained on all plants' data, one trained on each plant's data only, and each
+    plant's fixed service interval.
     """
     task, logs = training_task(), [days.log for days in logs_of(seed)]
     rules = {COMMON: by_model(task, train_policy(task, logs, rounds))}

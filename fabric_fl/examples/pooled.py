@@ -25,7 +25,9 @@ class Pooled:
 
 
 def pooled_hazards(sites: Sequence[Site], time: str, event: str, columns: Sequence[str]) -> list[Pooled]:
-    """Return the coefficients of a Cox model over all organisations' records, with a baseline for each organisation.
+    """Fit a Cox model to all organisations' records in one place, and return its coefficients with standard errors.
+
+    The model is stratified by organisation. It is the reference for the example's federated result.
 
     Raises:
         ExamplesMissingError: statsmodels is not installed.

@@ -60,7 +60,7 @@ class Scans:
     y: Array = field(repr=False)
 
     def take(self, chosen: Array) -> Scans:
-        """Return the scans with these indices."""
+        """Return the digit images at these indices, with their labels."""
         return Scans(self.x[chosen], self.y[chosen])
 
 
@@ -131,7 +131,9 @@ def _pixels(scan: Array, left: int, top: int) -> Sequence[str]:
 
 
 def write_files(home: Path, clinics: Mapping[str, Scans], held_out: Scans) -> list[Path]:
-    """Write a file for each clinic, the task and the clinics' script, and return the clinics' files.
+    """Write the handwritten digits example into `home`, and return the paths of the clinics' data files.
+
+    The files are one .npz of images for each clinic, the task file, and the training script that the clinics run.
 
     Raises:
         FabricFLError: One of the files exists with different content. Nothing is written.

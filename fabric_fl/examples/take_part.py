@@ -20,7 +20,10 @@ TASK = "scans"
 
 
 def network() -> Any:
-    """Make the network that all clinics train; the task names this function."""
+    """Build the small convolutional network that classifies 8 x 8 images of digits.
+
+    The example's task file refers to this function by name, so that all clinics train the same architecture.
+    """
     return nn.Sequential(nn.Conv2d(1, 16, 3), nn.GroupNorm(4, 16), nn.ReLU(), nn.Flatten(), nn.Linear(576, 10))
 
 
@@ -31,7 +34,7 @@ def dataset(file: str, kind: str) -> Any:
 
 
 def train(net: Any, data: Any, epochs: int, learning_rate: float) -> None:
-    """Train a network with an ordinary PyTorch loop."""
+    """Train the neural network `net` in place on the data set `data`, by SGD with momentum and cross-entropy loss."""
     optimizer = torch.optim.SGD(net.parameters(), lr=learning_rate, momentum=0.9)
     for _ in range(epochs):
         for images, labels in DataLoader(data, batch_size=16, shuffle=True):

@@ -20,8 +20,9 @@ logger = logging.getLogger(__name__)
 def compare(member: OrganisationContext, task: str, chosen: int) -> tuple[Comparison, HoldoutPredictions]:
     """Train a model on this organisation's data only, and compare it with the federated model on held-out records.
 
-    `chosen` is the number of the federated model within the task. The comparison is saved in the organisation's private
-    folder, and is returned together with the predictions on which it is based.
+    A task numbers its committed models from 0, the initial one; `chosen` is the number of the model to compare. The
+    comparison is saved in the organisation's private folder, and is returned together with the predictions on which it
+    is based.
     """
     model = member.with_own_layers(member.model(task, chosen))
     if not kind_of(model.task.model.kind).holds_out:

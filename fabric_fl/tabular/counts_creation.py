@@ -63,8 +63,8 @@ def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:
     """Return whether a task can skip the preliminary task that computes histograms of all organisations' columns.
 
     A neural network needs the histograms only to standardise numeric columns, so it can skip them if the schema gives
-    each such column a `usual` range. A schema without numeric columns needs no scaling. Its histograms are still
-    computed, for people to read, unless the task promises differential privacy.
+    each such column a typical range (`usual`) to standardise by. A schema without numeric columns needs no scaling. Its
+    histograms are still computed, as a summary of the data, unless the task uses differential privacy.
     """
     if not kind_of(draft.spec["model"]["kind"]).metrics:
         return False

@@ -46,7 +46,10 @@ _F = KINDS[COUNTS].task["quantisation"]["f"]
 
 
 def describe_counts(schema: Schema, version: int = 1) -> ModelDescription:
-    """Describe the initial model of a counting task, a vector of zeros. `version` is as for `counts_id`."""
+    """Describe the initial model of the task that sums column histograms: a vector with one zero for each count.
+
+    `version` is the counting method: 1 publishes small counts as 0, and 2 rounds all counts to multiples of three.
+    """
     length = sum(width(column) for column in schema.columns)
     architecture = {"length": length} | ({"v": version} if version > 1 else {})
     return ModelDescription(COUNTS, json.dumps(architecture), "none", totals_model([0] * length, 1))
@@ -59,9 +62,9 @@ def counting_spec(
 
     Args:
         spec: The specification of the task whose data is counted.
-        model: The `model` part, as `describe_counts` gives it.
+        model: The `model` field of the new specification, which describes a vector with one element per count.
         schema: The schema of all organisations' tables.
-        version: The version of the counting task, as for `counts_id`.
+        version: The counting method: 1 publishes small counts as 0, and 2 rounds all counts to multiples of three.
     """
     shared = ("schema", "trainers", "validators", "q", "patience_s", "horizon_rounds", "purpose", "start")
     return {name: spec[name] for name in shared if name in spec} | {
@@ -99,7 +102,7 @@ def totals_of(model: ModelBlob, organisations: int, schema: Schema) -> Counts:
 
 
 def counts_folder(private: Path) -> Path:
-    """Return the folder in which an organisation stores the counts that it has sent."""
+    """Return the folder in which an organisation keeps the column histograms that it has sent to tasks."""
     return private / "counts"
 
 
@@ -120,9 +123,10 @@ class CountsTrainer:
         self._folder = counts_folder(private)
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse arrays, and a table that does not fit or is too small to be counted.
+        """Raise an error unless the organisation's data is a table that matches the schema and has enough records.
 
-        This also applies if counts are stored from before, because the main task will need the table.
+        This also computes and saves the table's column histograms, unless they were saved earlier. With version 1 of
+        the counting method, the table is checked even then, because the main task will need it.
         """
         table, terms = self._require_table(task), DataSpec.from_text(task.data or "")
         if terms.population is not None:
@@ -188,20 +192,20 @@ def version_of(architecture: str) -> int:
 def counts_to_send(
     table: OwnTable, schema: Schema, folder: Path, private: Path | None = None, version: int = 1
 ) -> tuple[Counts, bool]:
-    """Return an organisation's column histograms for a counting task, and whether they were sent before.
+    """Return histograms of an organisation's columns, to be summed with the others', and whether they were sent before.
 
     Histograms that were sent before are loaded from `folder` and not computed again.
 
     Args:
-        table: The table to count, unless counts were sent before.
+        table: The table to count, unless its histograms were sent before.
         schema: The schema of all organisations' tables.
-        folder: The folder in which the organisation stores its counts.
-        private: The organisation's private folder, whose key decides the random rounding.
-        version: The counting method: 1 suppresses small counts, and later versions round all counts at random.
-            Without `private`, method 1 is always used.
+        folder: The folder in which the organisation stores the histograms that it has sent.
+        private: The organisation's private folder. It holds the secret key that seeds the random rounding.
+        version: The counting method: 1 suppresses small counts, and later versions round all counts at random. Without
+            `private`, method 1 is always used.
 
     Raises:
-        TableError: The table does not fit, or has too few records.
+        TableError: The table does not match the schema, or has too few records.
     """
     kept = _counts_file(folder, schema, version)
     if kept.exists():
@@ -212,7 +216,7 @@ def counts_to_send(
 
 
 def _counts_file(folder: Path, schema: Schema, version: int) -> Path:
-    """Return the path of the file in which an organisation saves the counts that it sent for a schema."""
+    """Return the path of the file in which an organisation keeps the column histograms that it sent for a schema."""
     name = hashlib.sha256(DataSpec(schema).to_text().encode()).hexdigest()
     return folder / (f"{name}.json" if version == 1 else f"{name}-{version}.json")
 

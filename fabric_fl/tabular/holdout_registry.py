@@ -38,7 +38,11 @@ class FirstSchemas:
                 logger.warning("%s: %s", self._file, error.message)
 
     def add(self, schema: Schema) -> None:
-        """Save the schema with which a new table is first split, so that the same records are held out later."""
+        """Save the schema with which a table was first divided into training and held-out records.
+
+        Held-out records are chosen by a hash of their values. Later tasks hash the columns of this saved schema, so
+        that they hold out the same records even if they use other columns.
+        """
         texts = [*self._load_schema_texts(), DataSpec(schema).to_text()]
         try:
             self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)

@@ -17,10 +17,12 @@ _NAN = float("nan")
 
 
 def with_named_inputs(model: Any, terms: DataSpec, loss: str) -> Any:
-    """Add layers around a model, so that it takes a table's columns and predicts in the schema's unit.
+    """Wrap a Keras model in layers, so that it takes one raw input per table column and returns unscaled predictions.
 
-    Numbers are float32 in the schema's unit, NaN if missing; words are strings. A word that the schema does not know
-    gives NaN, never a wrong prediction. Input names keep letters, digits and underscores.
+    Numeric inputs are float32 in the schema's unit, NaN if missing. Categorical and yes-no inputs are strings; a string
+    that the schema does not know gives NaN, never a wrong prediction. Each input is named after its column, with "_"
+    for any character other than an ASCII letter or digit. The output is probabilities, or a number in the target's
+    unit.
     """
     keras = tensorflow().keras
     inputs, parts = {}, []

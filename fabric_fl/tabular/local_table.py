@@ -70,20 +70,27 @@ class OwnTable:
         self._parts: tuple[Table, Table | None] | None = None
 
     def belongs_to(self, private: Path, rules: OwnRules | None) -> None:
-        """Attach the table to an organisation: set its data rules, and the folder that remembers held-out records."""
+        """Give the table its organisation's disclosure rules and private folder.
+
+        The rules are conditions for joining analyses, such as a minimum count; None keeps the current ones. The folder
+        stores which records were held out before, so that later tasks hold out the same ones.
+        """
         self.rules = rules or self.rules
         self.first, self.memory = FirstSchemas(private), HoldoutMemory(private)
 
     @property
     def source(self) -> tuple[Any, Any]:
-        """The `data` and `holdout` arguments with which this table was created."""
+        """The (data, holdout) pair given to the constructor: the file, DataFrame or cursor, and what to hold out."""
         return self._data, self._holdout
 
     def examples(self, data: str | None) -> tuple[Examples, Examples | None]:
-        """Return the training examples and the held-out examples, encoded as the task's `data` specifies.
+        """Return the training records and the held-out records (or None) as model inputs and labels.
+
+        Args:
+            data: The JSON text of the task's `DataSpec`, which gives the schema and the scaling of numeric columns.
 
         Raises:
-            DataError: The table does not fit, or has too few records.
+            DataError: The task has no schema, or the table does not match it or has too few records.
         """
         if data is None:
             raise DataError(
@@ -122,11 +129,14 @@ class OwnTable:
     def one_answer(self, data: str) -> str | None:
         """Return the questions about the table that its owner should see before joining a task, one per line, or None.
 
-        These are the unanswered questions from reading the table, and whether all records really have the same outcome.
-        `data` is the JSON text of the task's `DataSpec`. Linked analyses and reinforcement learning tasks give None.
+        These are the ambiguities that were found in reading the table, and a warning if all records have the same
+        outcome. Linked analyses and reinforcement learning tasks give None.
+
+        Args:
+            data: The JSON text of the task's `DataSpec`, which contains the schema.
 
         Raises:
-            DataError: The table does not fit.
+            DataError: The table does not match the schema.
         """
         terms = DataSpec.from_text(data)
         if terms.policy is not None or terms.crossing is not None:  # Here, the table is only one part of the data.
@@ -159,13 +169,16 @@ class OwnTable:
     def with_people(
         self, schema: Schema, headers: Mapping[str, str], dates: Sequence[str], usable: Callable[[Table], Table]
     ) -> tuple[Table, dict[str, list[str]]]:
-        """Return the usable records, and their identifiers for a linked analysis, by identifier name.
+        """Return the records for a linked analysis, and the identifiers by which they are matched across organisations.
+
+        The identifiers are a dict from each one's name, such as a surname or date of birth, to its text in every
+        record.
 
         Args:
             schema: The columns to read.
             headers: The header of each identifier's column, by identifier name; see `read_identifiers`.
             dates: Names of the identifiers that are dates.
-            usable: A function that returns the table without the records that cannot take part.
+            usable: A function that takes the whole table and returns the records to use.
 
         Raises:
             TableError: The table does not fit the schema.
@@ -174,12 +187,13 @@ class OwnTable:
         return table, read_identifiers(self._data, table, headers, dates, self.reading)
 
     def patient_numbers(self, schema: Schema) -> tuple[int, Integers] | None:
-        """Return how ID-like the header of the patient ID column is, and its distinct hashed IDs; None without IDs.
+        """Return (rank of the ID column's header, distinct hashed patient IDs); None if the table has no IDs.
 
-        The first element is the header's `id_header_rank`, where 0 is most like an ID. The result is cached per schema.
+        The rank, from `id_header_rank`, says how surely the header names a patient ID: 0 is surest. The result is
+        cached per schema.
 
         Raises:
-            TableError: The table does not fit.
+            TableError: The table does not match the schema.
         """
         key = DataSpec(schema).to_text()
         if key not in self._numbers:
@@ -224,11 +238,12 @@ class OwnTable:
         return self._parts
 
     def _as_first_read(self, whole: Table) -> Table:
-        """Return the table re-read with the first schema that was used to split it into training and held-out records.
+        """Return the table as read with the schema that first divided it into training and held-out records.
 
         Held-out records are chosen by a hash of their values, so a schema with other columns would select other
-        records. `whole` is returned unchanged if no earlier schema fits, if the source cannot be read again, or if the
-        table has a patient or machine ID, because its held-out records are then chosen by that ID only.
+        records. `whole`, the table as read with the current schema, is returned instead in three cases: no earlier
+        schema matches the table (the current one is then saved); the source cannot be read again; or the table has
+        patient or machine IDs, which then decide the held-out records.
         """
         can_read_again = isinstance(self._data, str | Path) or hasattr(self._data, "columns")  # a cursor is read once
         if self.first is None or whole.schema.group is not None or not can_read_again:
@@ -265,7 +280,7 @@ class OwnTable:
 
 
 def _encode_examples(terms: DataSpec, table: Table) -> Examples:
-    """Encode a table as model inputs and labels. A packed table's inputs are encoded on demand."""
+    """Encode a table as model inputs and labels. For a table kept on disk, the inputs are encoded on demand."""
     if not table.is_packed:
         return Examples(terms.inputs(table), terms.labels(table))
     labels = np.concatenate([terms.labels(stretch) for stretch in table.stretches()])
@@ -328,7 +343,10 @@ def _row_hashes(rows: Array) -> list[int]:
 
 
 def _canonical_values(table: Table) -> Array:
-    """Return the records' values as integers that do not depend on the file's format, `[n, columns]`."""
+    """Return the table's encoded values as one little-endian int64 matrix `[n, columns]`, for hashing its records.
+
+    Equal records give equal rows, whatever file format they came from.
+    """
     columns = [
         np.where(table.given(column.name), table.values[column.name].astype(np.int64), np.iinfo(np.int64).min)
         for column in table.schema.columns

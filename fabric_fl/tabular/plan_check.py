@@ -25,10 +25,11 @@ class PlanError(FabricFLError):
 
 
 def require_plan(ledger: FLLedger, task: Task) -> None:
-    """Refuse a task that differs from the plan to which this organisation agreed, or whose last day to join is over.
+    """Raise an error if a task differs from the analysis plan that was approved, or the deadline to join has passed.
 
     Raises:
-        PlanError: The task differs from the plan (FL-PLAN-CHANGED), or the last day to join is over (FL-PLAN-LAPSED).
+        PlanError: The task differs from the plan (FL-PLAN-CHANGED), or not all organisations joined by the plan's
+            deadline (FL-PLAN-LAPSED).
     """
     terms = None if task.data is None else DataSpec.from_text(task.data)
     if terms is None:
@@ -66,17 +67,23 @@ def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
 def _counting_task(ledger: FLLedger, terms: DataSpec, task: Task) -> Task | None:
     """Return the preliminary task that computed column histograms for `task`; None if there is none.
 
-    By taking part in that preliminary task, all organisations agreed to the analysis plan.
+    That task carries the analysis plan too, and organisations approve the plan by joining it. So it shows which plan
+    was approved.
     """
     counted = terms.counted or ""
     return ledger.find_task(counted) if counted and counted_task(counted) == name_of(task) else None
 
 
 def _changes(terms: DataSpec, before: Plan | None, task: Task, agreed: Task | None) -> Iterator[str]:
-    """Yield a phrase for each way in which a task differs from its approved analysis plan.
+    """Yield a phrase for each way in which a task differs from the analysis plan that organisations approved.
 
-    `before` is the plan of `agreed`, the earlier task in which the organisations approved it. Without that task, only
-    the model is checked, against the plan in `terms`.
+    Args:
+        terms: The data specification of `task`, with the plan that it carries now. The task's model must be the one
+            that this plan names.
+        before: The plan that was approved.
+        task: The task to check.
+        agreed: The preliminary task in which `before` was approved. Its plan and its trainers must be those of `task`.
+            If it is None, only the model is checked.
     """
     plan = terms.plan
     if agreed is not None and plan != before:

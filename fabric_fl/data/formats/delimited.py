@@ -50,7 +50,8 @@ def text_layouts(
         encoding: The file's encoding; None to detect it.
         known: Text with words that the file may contain, such as the schema. It helps to detect the encoding.
         any_size: Whether the file may exceed `MAX_BYTES`, the limit for reading into memory.
-        by_line: Whether each line is a row, so that a quotation mark which it does not close is part of the text.
+        by_line: Whether to treat every line as one row. An unclosed quotation mark is then an ordinary character, and
+            does not start a cell that spans lines.
 
     Raises:
         TableError: The file is too large, or is not text.
@@ -91,7 +92,11 @@ def text_layouts(
 
 
 def _drop_false_space_layout(layouts: list[Layout]) -> list[Layout]:
-    """Drop the space-separated layout if the spaces are between words, and another separator is between cells."""
+    """Remove "split at spaces" from the candidate ways to split a text file, if another separator is more likely.
+
+    That is so if splitting at tabs gives a header row, or if another separator does and splitting at spaces gives rows
+    of unequal length. The spaces are then between words, not between cells.
+    """
     separated = [layout for layout in layouts if not layout.exact and header_row(layout) is not None]
     if any(layout.name == "a text with tabs" for layout in separated):
         return [layout for layout in layouts if not layout.exact]
@@ -130,6 +135,11 @@ def _explicit_encoding(encoding: str) -> Encoding:
 
 
 def _detect_encoding(path: Path, known: str) -> Encoding:
+    """Guess a text file's character encoding, helped by `known`, a text with words that the file may contain.
+
+    Raises:
+        TableError: The file is empty, or is not text.
+    """
     if not path.stat().st_size:
         raise TableError(f"{path.name} is empty", remedy="Export it again.")
     encoding = encoding_of(path, known)
@@ -210,7 +220,10 @@ class _Text:
         return Multiline(row, self.separator) if "\n" in text or "\r" in text else row
 
     def _with_blanks_as_separators(self, lines: Iterator[str]) -> Iterator[str]:
-        """Return the lines with blanks replaced by a separator character, if blanks separate the file's cells."""
+        """Prepare the lines of a space-separated file for `csv`, by turning the gaps between cells into separators.
+
+        The lines of any other file are returned unchanged.
+        """
         return map(blanks_to_separator, lines) if self.separator == BLANKS else lines
 
     def _csv_reader(self, lines: Iterable[str]) -> Reader:
@@ -231,7 +244,11 @@ class _Text:
 
 
 def _line_blocks(file: TextIO, path: Path) -> Iterator[Iterable[str]]:
-    """Yield a file's lines in large blocks, for speed. From a NUL byte or a very long line on, read line by line."""
+    """Yield a text file's lines in large groups, which is faster than reading them singly.
+
+    Once a NUL byte or a very long line is found, the rest of the file goes through the slower `_lines`, which removes
+    NUL bytes.
+    """
     position = file.tell()
     while text := file.read(_BLOCK):
         end = file.readline(_BLOCK)

@@ -77,9 +77,10 @@ class TypedReader:
 
 
 def _unquoted_lines(data: bytes, separator: bytes, count: int, width: int) -> bytes | None:
-    """Return lines without quotation marks and without blanks before cells; None unless each is a row of this width.
+    """Strip quotation marks and leading spaces from the cells of `count` CSV lines, so that polars can split them.
 
-    A quoted cell that contains a separator, a quotation mark or a line break is left to Python's `csv`.
+    Return None unless every line has exactly `width` cells, and no quoted cell contains a separator, a quotation mark
+    or a line break. Python's `csv` then parses the lines instead.
     """
     if b"\r" in data:
         data = data.replace(b"\r\n", b"\n")
@@ -103,7 +104,10 @@ class _Column:
         self._equal: dict[object, Mask] = {}
 
     def equals(self, text: object) -> Mask:
-        """Return which cells are this text. `is_in` would plan a query for each call, which costs far more."""
+        """Return a mask of the cells that equal `text`. The result is cached.
+
+        Comparing with one text at a time is far faster than polars' `is_in`, which plans a query on each call.
+        """
         if text not in self._equal:
             self._equal[text] = (self.series == text).to_numpy()
         return self._equal[text]

@@ -109,6 +109,7 @@ def _reject_unsupported_zip(path: Path) -> None:
 
 
 def _zip_member_names(path: Path) -> list[str]:
+    """Return the names of the files in a ZIP archive; an empty list if it is damaged or unreadable."""
     try:
         with zipfile.ZipFile(path) as archive:
             return archive.namelist()

@@ -135,6 +135,7 @@ def _layout_with_header(name: str, header: Row, data: Any) -> Layout:
 
 
 def _iter_frame_or_cursor_rows(data: Any) -> Iterator[Any]:
+    """Return an iterator over the rows of a pandas DataFrame, a polars DataFrame or a database cursor."""
     if hasattr(data, "itertuples"):
         return iter(data.itertuples(index=False, name=None))
     if hasattr(data, "iter_rows"):
@@ -173,10 +174,12 @@ def _unchanged_cell(cell: Any) -> object:
 
 
 def _numpy_scalar_to_python(cell: Any) -> object:
+    """Convert a NumPy scalar to the corresponding built-in Python value."""
     return cell.item()
 
 
 def _datetime64_to_datetime(cell: Any) -> object:
+    """Convert a NumPy `datetime64` to a Python `datetime`, to the microsecond; NaT gives None."""
     return cell.astype("datetime64[us]").item()
 
 
@@ -200,7 +203,7 @@ class _Cells(Sequence[object]):
 
     @cached_property
     def _whole(self) -> list[object]:
-        """All cells of the column, joined into one list."""
+        """The column's cells from all batches of rows, concatenated into one list."""
         return list(chain.from_iterable(self._parts))
 
     def __len__(self) -> int:

@@ -162,10 +162,10 @@ class _Quantities(dict[float, Quantity]):
 def _with_units(
     rows: Iterator[list[Any]], units: Sequence[tuple[int, _Quantities, frozenset[int]]]
 ) -> Iterator[list[object]]:
-    """Yield a sheet's rows, with each number whose format shows a unit replaced by a `Quantity`.
+    """Yield a sheet's rows, with the unit attached to each number that the spreadsheet displays with one, as in 70 kg.
 
-    Each element of `units` has a column's position, the quantities of one unit, and the indices of the rows that show
-    that unit.
+    Each element of `units` describes one unit in one column: the column's index, a mapping from a bare number to its
+    `Quantity` (number and unit), and the indices of the rows that display the unit.
     """
     for index, row in enumerate(rows):
         for position, quantities, indices in units:
@@ -190,6 +190,7 @@ def _fill_merged_cells(rows: Iterator[list[object]], merged: dict[int, list[rang
 
 
 def _too_many_cells_error(path: Path) -> TableError:
+    """Build the `TableError` for a workbook that declares more than `MAX_CELLS` cells."""
     return TableError(
         f"{path.name} has more than {MAX_CELLS} cells, according to its own description",
         code="FL-DATA-SIZE",

@@ -123,9 +123,9 @@ def unit_of_format(code: str) -> str | None:
 
 @lru_cache(1024)
 def _shown_unit(text: str) -> str | None:
-    """Return the literal text that a number format appends if it is a unit of measurement; otherwise None.
+    """Return the text that a spreadsheet's number format shows after a number if it is a unit, such as "kg"; else None.
 
-    Currencies and a literal %, K or M do not count as units.
+    Currencies and the texts %, K and M do not count as units.
     """
     unit = text.strip()
     return unit if is_common_unit(unit) and unit.upper() not in ("%", "K", "M") and not is_currency(unit) else None
@@ -188,7 +188,7 @@ def _units_of_styles(elements: list[tuple[str, Attributes]]) -> dict[str, str]:
 
 
 def _struck_styles(elements: list[tuple[str, Attributes]]) -> set[str]:
-    """Return the numbers of the styles of cells whose font is struck out."""
+    """Return the indices, as strings, of the .xlsx cell styles that have a strikethrough font."""
     fonts, struck, styles, section = 0, set(), [], ""
     for tag, attributes in elements:
         section = tag if tag in ("fonts", "cellStyleXfs", "cellXfs", "dxfs") else section

@@ -78,13 +78,13 @@ class EarlierMapping:
 def build_preview(
     data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, EarlierMapping] | None = None
 ) -> TablePreview:
-    """Return a preview of how a table maps to a schema, with the questions that are still open.
+    """Return a preview of how a table maps to a schema, with the questions that its owner has yet to answer.
 
     Args:
         data: The file.
         schema: The columns to read.
         said: The reading options that the table's owner has given so far.
-        known: Each column's mapping in an earlier table.
+        known: By schema column, how it was read from a table that the owner added earlier. The same is proposed here.
 
     Raises:
         TableError: The file is not a table.
@@ -163,10 +163,11 @@ class _PreviewBuilder:
     def _earlier_date_mappings(
         self, said: ReadingOptions, known: Mapping[str, EarlierMapping]
     ) -> list[tuple[str, str]]:
-        """Return the date columns from which an earlier table's durations were computed, to propose them for this one.
+        """Propose the same start and end date columns for this table's durations as the owner used in an earlier table.
 
-        Each pair is a header and its role, such as ("Admitted", "stay.since"). A duration is skipped if the owner has
-        already mapped it or marked it absent, or if one of its headers is missing or in other use.
+        Each returned pair is a header and what it supplies: ("Admitted", "stay.since") makes "Admitted" the start date
+        of the duration `stay`. A duration is skipped if the owner has already mapped it or marked it absent, or if one
+        of its headers is missing or is mapped to something other than a date.
         """
         settled = self._settled_columns(said)
         free = {header for header in self._own if self._chosen.get(header, SINCE).endswith((SINCE, UNTIL))}
@@ -285,7 +286,11 @@ class _PreviewBuilder:
             )
 
     def _invalid_value_question(self, name: str, word: str, row: int = 0, fault: str = "") -> OpenQuestion:
-        """Return the question how to treat all cells of a column that contain the same invalid value."""
+        """Build the web form's question that asks what an invalid cell text, `word`, means in the column `name`.
+
+        The choices are the column's levels, if it has any, and "Treat as missing". The answer applies to every cell
+        with that text.
+        """
         column, same = self._schema.column(name), word_of(word)
         headers = [self._headers[name]] if name in self._headers else [*self._ends.get(name, {}).values()]
         counts = {each: sum(word_of(cell) == same for cell in self._own[each].cells) for each in headers}

@@ -45,7 +45,10 @@ class PartDraft:
 
     @property
     def questions(self) -> list[str]:
-        """Return descriptions of the values that a person must still fill in."""
+        """Return a phrase for each blank that a person must still fill in in this drafted description of a table.
+
+        The blanks can be the organisation's name, the header that identifies a person, and columns' plausible ranges.
+        """
         blanks = ["the organisation that holds it"] if self.owner == UNANSWERED else []
         blanks += ["which header identifies a person"] if UNANSWERED in self.people.values() else []
         return blanks + [f"what is plausible for {name}" for name in self.schema.questions]

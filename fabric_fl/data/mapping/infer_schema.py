@@ -325,9 +325,10 @@ class _ColumnProfile:
 
     @cached_property
     def _parsed_numbers(self) -> tuple[dict[str, Numbers], Counter[str], bool]:
-        """The column's numbers as parsed with each decimal mark, and the evidence for each mark.
+        """The column parsed once with a decimal point and once with a decimal comma, to find out which it uses.
 
-        The evidence is the number of cells that are valid with that mark only, and whether other cells are ambiguous.
+        The tuple holds: for each decimal mark, how often each number occurs; for each mark, how many cells are valid
+        with that mark only; and whether any cell, such as 1,234, gives two different numbers.
         """
         numbers: dict[str, Numbers] = {mark: Counter() for mark in MARKS}
         proofs, is_open = Counter[str](), False
@@ -359,10 +360,10 @@ class _ColumnProfile:
 
         Args:
             mark: The file's most likely decimal mark.
-            said: The meanings that the owner gave to words: 1 for yes and 0 for no.
+            said: The cell texts that the table's owner has explained, each mapped to 1 for yes or 0 for no.
             is_mark_given: Whether the owner specified the decimal mark.
             is_target: Whether this is the column to predict.
-            kind: The kind that the user has chosen; "" if there is none.
+            kind: The column type that the user has chosen, such as "number"; "" to infer it.
         """
         if not self._given:
             return "no record has a value"
@@ -452,7 +453,10 @@ class _ColumnProfile:
         return {name: sorted(words) for name, words in own.items() if words}
 
     def _missing_flag_field(self, is_target: bool) -> dict[str, str]:
-        """Return the schema field `if_missing: flag` for a predictor with missing values; otherwise no field."""
+        """Return `{"if_missing": "flag"}` if this column is a predictor with missing values; otherwise `{}`.
+
+        In a schema, this setting keeps such records, and adds a model input that marks the missing value.
+        """
         return {"if_missing": "flag"} if self._lacks and not is_target else {}
 
     def _are_dates(self) -> bool:
@@ -678,7 +682,10 @@ def _data_rows(rows: Iterable[Row], header: Row) -> list[list[object]]:
 
 
 def _with_hours(counts: Counter[object]) -> Counter[object]:
-    """Convert the cells in a column's value counts to hours if they are durations such as 36:15:00."""
+    """Return a `Counter` of a column's cells in which durations such as 36:15:00 are converted to hours.
+
+    It is unchanged if all such cells are texts below 24 hours, because these may be times of day.
+    """
     hours = {cell: length for cell in counts if (length := hours_in(cell)) is not None}
     if not any(length >= 24 or not isinstance(cell, str) for cell, length in hours.items()):
         return counts  # these may be times of day
@@ -737,12 +744,13 @@ def _column_index(found: _TableProfile, target: str) -> int:
 
 
 def _decimal_mark(columns: Sequence[_ColumnProfile]) -> str | None:
-    """Return the file's decimal mark; None if no cell shows which it is."""
+    """Return the decimal mark, point or comma, that most unambiguous cells use; None if there are no such cells."""
     proofs = sum((column.proofs for column in columns), Counter[str]())
     return proofs.most_common(1)[0][0] if proofs else None
 
 
 def _are_consecutive_integers(numbers: Numbers) -> bool:
+    """Return whether the distinct numbers, once sorted, rise in steps of exactly 1, as row numbers do."""
     return all(later - earlier == 1 for earlier, later in pairwise(sorted(numbers)))
 
 

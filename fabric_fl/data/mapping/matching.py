@@ -82,7 +82,7 @@ class ColumnSample:
 
     @cached_property
     def words(self) -> Counter[str]:
-        """Return the count of each word in the cells, without the words for a missing value."""
+        """Return how often each normalised cell text occurs in the sample, without those that mean a missing value."""
         return Counter(word for cell in self.cells if (word := word_of(cell)) and word not in NOTHING)
 
     @cached_property
@@ -113,9 +113,10 @@ def matches(
     """Propose the best-matching column of a table for each column of a schema, keyed by the schema's column name.
 
     Args:
-        own: The table's columns.
+        own: The header and sample cells of each column of the table.
         columns: The schema's columns.
-        known: By column name, its header in an earlier table. That header is matched if this table has it too.
+        known: For a schema column's name, the header that was matched to it in an earlier table. The same match is made
+            again if this table has that header.
     """
     headers = {column.header for column in own}
     matched = {

@@ -156,12 +156,19 @@ class TablePreview:
         return [header for header in self.headers if header not in used]
 
     def source(self, line: ColumnMapping) -> str:
-        """Return the form value for a column's current source: a header, two dates or `ABSENT`; "" if undecided."""
+        """Return the preselected choice of the web form that asks where in the table a schema column is found.
+
+        It is a header, the JSON list of the date headers from which a duration is computed, or `ABSENT` if the table
+        lacks the column. It is "" if nothing has been chosen.
+        """
         dates = as_value(*line.dates) if line.dates else ""
         return line.header or dates or ABSENT * (line.name in self.reading.absent)
 
     def sources(self, line: ColumnMapping) -> list[Option]:
-        """Return the form's choices for a schema column's source: each header, each pair of dates, or "absent"."""
+        """Return the choices of the web form that asks where in the table a schema column is found.
+
+        They are each header, "not in this table" and, for a duration, each pair of start and end date columns.
+        """
         dates = [*dict.fromkeys((*line.dates, *self.dates))] if is_time(line.column) else []
         pairs: list[tuple[str, ...]] = [(since, until) for since in dates for until in dates if since != until]
         pairs += [line.dates] * (len(line.dates) == 1)  # the schema fixes the other date

@@ -69,8 +69,9 @@ def apply_replies(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingO
 def apply_preview_replies(preview: TablePreview, before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
     """Return a table's reading options, updated from the web form that matches its headers to the schema's columns.
 
-    A confident automatic match that the user left unchanged is stored, so that the answers about a column stay with its
-    header. An uncertain match that the user left unchanged is not stored, and so remains unconfirmed.
+    The form shows the matches that were proposed automatically. A confident match is stored even if the user did not
+    change it, so that settings such as the column's unit keep referring to the same header. An uncertain match that the
+    user did not change is not stored, and so remains unconfirmed.
     """
     sure = {line.header: line.name for line in preview.lines if line.header and line.state != CHECK}
     shown = {(f"column.{line.name}", preview.source(line)) for line in preview.lines}
@@ -79,10 +80,10 @@ def apply_preview_replies(preview: TablePreview, before: ReadingOptions, fields:
 
 
 def in_sentences(reading: ReadingOptions, headers: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """Yield (undo key, sentence) for each answer that the user gave about how to read a table.
+    """Yield (key, sentence) for each answer that the user gave about how to read a table, to list them on a web page.
 
-    `reading` holds the answers, and `headers` maps each schema column to its header in the table. Sending the key in
-    the form field `undo` withdraws the answer.
+    A sentence is, for example, "“n/a” counts as missing". The page withdraws an answer by submitting its key in the
+    form field `undo`. `reading` holds the answers, and `headers` maps each schema column to its header in the table.
     """
     for name in dict.fromkeys((*reading.yes, *reading.no, *reading.levels)):
         meant = {
@@ -98,7 +99,11 @@ def in_sentences(reading: ReadingOptions, headers: Mapping[str, str]) -> Iterato
 
 
 def _without_reply(reading: ReadingOptions, reply: str) -> ReadingOptions:
-    """Return a table's reading options without the one answer that the undo key `reply` names."""
+    """Return a table's reading options without one of the user's answers, to undo it.
+
+    `reply` identifies the answer, as `in_sentences` yields it: for example, "missing.n/a" stops "n/a" from counting as
+    a missing value.
+    """
     kind, _, key = reply.partition(".")
     if kind == "words":  # empty replies stay, so that those of an earlier table do not return
         yes, no, levels = {**reading.yes, key: []}, {**reading.no, key: []}, {**reading.levels, key: {}}

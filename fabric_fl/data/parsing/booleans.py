@@ -46,13 +46,13 @@ class Meanings:
     def of(
         cls, name: str, codes: Mapping[str, int | None], said: Mapping[str, int], called: Collection[str] = ()
     ) -> Self:
-        """Sort the distinct values of a yes-no column into known, unknown and declared missing.
+        """Sort the distinct cell texts of a yes-no column into known, unknown and declared missing.
 
         Args:
             name: The column's name.
-            codes: The code of each word; None for a missing value.
-            said: The meanings that the file's owner has given to words.
-            called: Words that the file's owner has declared missing.
+            codes: For each text: 1 for yes, 0 for no, None for a missing value, or another integer if it is unknown.
+            said: The texts that the file's owner has explained, each mapped to 1 or 0.
+            called: The texts that the file's owner has declared to mean a missing value.
         """
         return cls(
             name,
@@ -76,9 +76,10 @@ class Meanings:
         return 1 - answers.pop() if self.said and len(self.unknown) == len(answers) == 1 else None
 
     def settle(self, values: Integers) -> Integers:
-        """Return a yes-no column's codes, with unknown values set to their inferred meaning or else to missing.
+        """Replace the unrecognised entries of a yes-no column's `values` (1 for yes, 0 for no), and return the result.
 
-        The codes are unchanged if the owner has not said what any value means.
+        They get the meaning that follows from the answers of the table's owner, or else become missing. Nothing is
+        changed if the owner has not said what any value means.
         """
         if not self.said:
             return values
@@ -95,9 +96,10 @@ class Meanings:
         return f"{self.name}: {' and '.join(self.said)} means {said}, and {left} means {other}"
 
     def question(self) -> Problem | None:
-        """Return a problem that asks the table's owner which of a yes-no column's values mean yes.
+        """Return a `Problem`, which stops the reading, to ask the table's owner which of a column's values mean yes.
 
-        The result is None if every value has a known or inferred meaning, or the others look like typing errors.
+        The result is None if every value of the yes-no column has a known or inferred meaning, or if the unknown values
+        look like typing errors.
         """
         answers = {*self.known.values()}
         if self.said:
@@ -140,4 +142,5 @@ class Meanings:
         )
 
     def _format_cli_option(self, option: str, word: str = "WORD") -> str:
+        """Return a shell-quoted command-line option that names a value of this column, such as `--yes died=1`."""
         return shlex.join((option, f"{self.name}={word}"))

@@ -39,7 +39,11 @@ class WordCells:
         self._type = smallest_type(_MISFIT, highest)
 
     def meanings(self, cells: Iterable[object]) -> dict[str, int | None]:
-        """Return the code of each word in the cells: None for a missing value, negative for an unknown word."""
+        """Map each distinct normalised text in a yes-no or categorical column's cells to its integer code.
+
+        The code is 1 for yes, 0 for no, or a level's index. It is None for a missing value. An unrecognised text has a
+        negative code, or `OTHER` in a yes-no column of which the table's owner has explained another text.
+        """
         codes = {without_zeros(word): self._known[cell] for cell in cells if (word := word_of(cell))}
         return {word: None if code == _MISSING else code for word, code in codes.items()}
 
@@ -54,7 +58,11 @@ class WordCells:
         return np.fromiter(map(self._known.__getitem__, cells), self._type, len(cells))
 
     def read(self, seen: Sequence[Integers]) -> Block:
-        """Concatenate the cell codes from calls of `glance` into a `Block`, with missing and invalid cells marked."""
+        """Join the integer codes of a yes-no or categorical column's cells into one `Block` of parsed values.
+
+        `seen` holds one array of codes per batch of rows, from `glance`. Missing and invalid cells get the
+        missing-value sentinel, and invalid ones are also marked in a mask.
+        """
         codes = np.concatenate(seen)
         if codes.min(initial=0) >= 0:
             return Block(codes)

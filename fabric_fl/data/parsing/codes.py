@@ -74,7 +74,10 @@ def codes_of(table: Table, name: str, time: str = "") -> tuple[Code, ...]:
 
 
 def _mark_likely_event(codes: Sequence[Code]) -> tuple[Code, ...]:
-    """Of an outcome's two codes, mark the one with clearly shorter median follow-up as the likely event."""
+    """Mark which of an outcome column's two values, such as 1 and 2, probably means that the event occurred.
+
+    It is the value whose people have a median follow-up at least 10% shorter. If there is none, nothing is marked.
+    """
     medians = [code.median for code in codes if code.median is not None]
     if len(codes) != 2 or len(medians) != 2 or min(medians) > _MAX_FOLLOW_UP_RATIO * max(medians):
         return tuple(codes)

@@ -60,9 +60,10 @@ class ColumnCandidate:
         return self.misfits + self.outside
 
     def add(self, block: Block, rows: npt.NDArray[np.int64], cells: Sequence[object]) -> None:
-        """Append parsed values of consecutive rows, and count the non-missing, invalid and implausible cells.
+        """Append a column's values as parsed with one possible decimal mark or date order, and count how well it fits.
 
-        The first invalid cells and their row numbers are kept for error messages.
+        The non-missing, invalid and implausible cells are counted. The first invalid cells and their row numbers are
+        kept for error messages.
         """
         self.parts.add(block.values)
         if self.different is not None:
@@ -142,7 +143,11 @@ class ColumnParser:
             self.candidates[NOTHING].different = set()
 
     def glance(self, columns: Columns) -> None:
-        """Pre-parse a few rows while they are in the CPU cache. The next call of `read` uses the results."""
+        """Run a quick first parse of this column's cells in a few rows, and keep the results for the next `read`.
+
+        It is called just after the rows were read from the file, which is faster because they are still in the CPU
+        cache.
+        """
         if self.place is None or self._qualifiers:
             return
         if self.numbers is not None:
@@ -151,10 +156,12 @@ class ColumnParser:
             self._looked_up.append(self._words.glance(columns[self.place.positions[VALUE]]))
 
     def meanings(self, missing: Sequence[str]) -> Meanings | None:
-        """Return the meanings of a yes-no column's words, after all rows were read; None for another kind of column.
+        """Return which texts of a yes-no column mean yes, mean no or are unknown; None for another kind of column.
+
+        Call this after all rows were read.
 
         Args:
-            missing: Words that the file's owner has declared missing.
+            missing: Cell texts that the file's owner has declared to mean a missing value.
         """
         different = self.candidates[NOTHING].different if NOTHING in self.candidates else None
         if different is None or not isinstance(self._words, WordCells):
@@ -194,7 +201,11 @@ class ColumnParser:
     def _apply_qualifier_columns(
         self, numbers: NumberCells, rows: RowBlock, cells: Sequence[object]
     ) -> Sequence[object]:
-        """Return numeric cells combined with the comparison signs (<, >), signs and units that other columns hold."""
+        """Return a numeric column's cells, adjusted by other columns of the same rows that say how to read them.
+
+        A number is blanked if such a column marks it with < or >, negated if one marks it as negative (such as
+        "debit"), and paired with its unit if one holds units.
+        """
         qualifiers = {kind: rows.column(position) for kind, (position, _) in self._qualifiers.items()}
         if LIMITS in qualifiers:
             cells = without_limits(cells, qualifiers[LIMITS])
@@ -203,7 +214,11 @@ class ColumnParser:
         return numbers.with_units(cells, qualifiers[UNITS]) if UNITS in qualifiers else cells
 
     def at_fault(self, rows: RowBlock, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:
-        """Return the cells to quote in error messages. For a duration, an invalid start date replaces the end date."""
+        """Return, for each row, the cell that an error message about this column should quote.
+
+        This is normally the cell in `cells`. A duration is computed from two dates, and `cells` holds its end dates; if
+        a row's start date is invalid, the start date is quoted instead.
+        """
         if self._dates is None or self.place is None or block.misfits is None or SINCE not in self.place.positions:
             return cells
         pairs = zip(rows.column(self.place.positions[SINCE]), cells, strict=True)
@@ -220,9 +235,10 @@ class ColumnParser:
         return Problem.in_cell(row, name, cell, reader.fault(cell, reading))
 
     def questions(self, values: Integers | None) -> Iterator[Question | None]:
-        """Yield questions to the table's owner about cells that parse but may be misread; None for a check that passes.
+        """Yield questions to the table's owner about cells that can be parsed, but may have been misunderstood.
 
-        The questions concern swapped days and months, percentages, units, and codes such as 999 for a missing value.
+        The questions concern swapped days and months, percentages, units, and codes such as 999 for a missing value. A
+        check that finds nothing may yield None, which the caller skips.
 
         Args:
             values: All the column's values; None to skip checks of their distribution, as in records for prediction.
@@ -250,10 +266,10 @@ class ColumnParser:
         return sentence and f"{sentence}. Check that they are really in {self._unit}"
 
     def _unknown_unit(self, column: Number, numbers: NumberCells, place: Place) -> Question | None:
-        """Return a question if the file names a unit from which the column cannot be converted.
+        """Return a question to the table's owner if the file names a unit that cannot be converted; otherwise None.
 
-        If the units certainly differ, the question has no assumed answer, so the table is rejected until its owner
-        answers.
+        It asks whether the numbers can be used as they are. That is assumed by default, unless the unit certainly
+        differs from the schema's: then the table is rejected until its owner answers.
         """
         units = numbers.units - ({""} if self._unit or not numbers.is_converted else set())
         unknown = sorted(unit for unit in units if not numbers.can_convert(unit))

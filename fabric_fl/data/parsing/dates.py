@@ -272,18 +272,27 @@ class _DateCache(dict[object, int]):
 
 
 def _order_with_points(cells: Sequence[object]) -> str:
-    """Decide how to read dotted dates in a month-first table: day first only if dates like 30.01.2024 prevail."""
+    """Return the order in which to parse a column's dates, given that the table's dates have the month first.
+
+    Dates with points, such as 03.04.2024, usually have the day first even then. The result is `MONTH_FIRST`, which
+    keeps that exception, if more of them look like 30.01.2024 than like 01.30.2024. Otherwise it is `_POINTS_TOO`,
+    which reads them month first too.
+    """
     dotted = [match for cell in cells if (match := _YEAR_LAST.fullmatch(word_of(cell))) and match[2] == "."]
     days_first, days_second = (sum(int(match[part]) > 12 for match in dotted) for part in (1, 3))
     return MONTH_FIRST if days_first > days_second else _POINTS_TOO
 
 
 def _strip_leading_weekday(word: str) -> str:
+    """Remove the name of a weekday from the start of a date's text, if there is one."""
     return word[match.end() :] if (match := _WEEKDAY.match(word)) else word
 
 
 def _partial_date_code(word: str) -> int:
-    """Return the middle of the year or month that a date without a day names, as yyyymmdd; else `_MISFIT`."""
+    """Complete a date without a day to the 15th of its month, or a bare year to 1 July, as an integer yyyymmdd.
+
+    Any other text gives `_MISFIT`, the marker of an invalid date.
+    """
     match = next(filter(None, (form.fullmatch(word) for form in _PARTIAL)), None)
     if match is None:
         return _MISFIT

@@ -98,7 +98,10 @@ class HeaderFinder:
                     known.pop((column.name, VALUE), None)
 
     def _register_header(self, header: str, column: str, role: str, unit: str | None = None) -> None:
-        """Register a header text as a name for a schema column's value, start date or end date, with its unit."""
+        """Record that a file's column with this header supplies the schema column `column`, in the given unit.
+
+        `role` says whether it holds the value itself, or the start or end date from which a duration is computed.
+        """
         self._names.setdefault(heading(header), {})[column, role] = unit
 
     def read(self, row: Row) -> Header:
@@ -245,13 +248,13 @@ def units_below(head: Sequence[Row], number: int) -> dict[int, str]:
 
 
 def with_units(header: Header, head: Sequence[Row], schema: Schema, below: Mapping[str, str]) -> Header:
-    """Return a matched header with units added from the row below it and from separate unit columns.
+    """Return `header` with the units of numeric columns filled in from the rows below it, or from columns of units.
 
     Args:
-        header: The match of the first row of `head`.
-        head: The row with the columns' names, and the first rows below it.
+        header: Where each schema column was found in the file's header row.
+        head: That row, and the first rows below it.
         schema: The columns to read.
-        below: The result of `units_row`: the units in the row below the header, by column.
+        below: By column name, the unit in the row below the header, as `units_row` returns it.
     """
     places, unit_positions = dict(header.places), unit_columns(head[0], head[1:])
     labels = next((row.cells for row in head if isinstance(row, Labels)), ())
@@ -302,7 +305,11 @@ def header_row(layout: Layout) -> int | None:
 
 
 def header_variants(layout: Layout) -> list[Layout]:
-    """Return the ways to read a table's header, the likeliest first: as one row, two rows, or with rows of labels."""
+    """Return the table once for each plausible interpretation of its header rows, the likeliest first.
+
+    The header may be one row, two rows that together give the names, or one row followed by rows of descriptions that
+    are not data, as survey tools export them.
+    """
     if layout.explicit or layout.exact:
         return [layout]
     if (joined := _with_two_header_rows(layout)) is not None:

@@ -133,4 +133,5 @@ def _are_same_unit(written: str, unit: str) -> bool:
 
 
 def _normalise_without_spaces(text: str) -> str:
+    """Normalise a text as headers are for comparison, and remove its spaces."""
     return heading(text).replace(" ", "")

@@ -79,7 +79,10 @@ class FirstPass:
 
     @classmethod
     def of(cls, parts: Sequence[FirstPass]) -> FirstPass:
-        """Concatenate the results of the fast first parsing pass over consecutive runs of a column's cells."""
+        """Join the quick-parse results of consecutive batches of a column's cells into one.
+
+        The result has numbers only if every batch could be converted to floats.
+        """
         numbers = [part.numbers for part in parts if part.numbers is not None]
         whole = np.concatenate(numbers) if len(numbers) == len(parts) else None
         return cls(whole, any(part.marked for part in parts))
@@ -132,7 +135,11 @@ class NumberCells:
         self.seen: list[float] = []
 
     def glance(self, cells: Sequence[object]) -> FirstPass:
-        """Parse plain numbers with a decimal point, in a fast first pass while the cells are in the CPU cache."""
+        """Try to convert a few cells to floats quickly, and note whether any contains a point or a comma.
+
+        The result has no numbers if any cell needs more careful parsing; `read` then does that. This first pass is fast
+        because it runs just after the rows were read, while they are still in the CPU cache.
+        """
         if isinstance(cells, TypedCells):
             return FirstPass(self._parse_typed_cells(cells, POINT), cells.has_mark())
         try:
@@ -183,7 +190,10 @@ class NumberCells:
 
     @property
     def is_converted(self) -> bool:
-        """Whether some cells needed conversion because they name a unit other than that of the cells without a unit."""
+        """Whether any cell read so far named a unit that needs another conversion than the column's bare numbers.
+
+        An example is a cell "154 lb" in a column whose numbers without a unit are kilograms.
+        """
         return any(each not in (None, (self._zero, self._factor)) for each in self._conversions.values())
 
     def can_convert(self, unit: str) -> bool:
@@ -209,9 +219,10 @@ class NumberCells:
         return self._conversion(unit) or (self._percent_conversion() if unit == "%" else (self._zero, self._factor))
 
     def _percent_conversion(self) -> Conversion:
-        """Return the offset and factor that read 46% as 46 or as 0.46, in a column whose unit is not per cent.
+        """Return the (offset, factor) for cells such as "46%" in a column whose unit is not per cent.
 
-        Unless the table's owner has chosen, 46% is read as 46 if the column's decimals cannot hold 0.46.
+        The factor is 1 to read 46, or 1/100 to read 0.46. The table's owner can choose. By default it is 1/100, unless
+        the column's definition is unsuited to fractions, for example because it has too few decimals.
         """
         self._has_percent = True
         is_shown = (
@@ -356,6 +367,7 @@ class NumberCells:
         return bool(len(values)) and bool(np.mean((values >= self._low) & (values <= self._high)) >= 0.95)
 
     def _is_outside_plausible_range(self, value: int) -> bool:
+        """Return whether a fixed-point value is below the schema's `low` or above its `high` for this column."""
         return not self._low <= value <= self._high
 
     def _parse_plain_numbers(self, texts: Sequence[str], mark: str) -> Floats | None:
@@ -500,7 +512,7 @@ class NumberCells:
         return round(value)  # half to even
 
     def _is_code(self, word: str, mark: str) -> bool:
-        """Return whether a word is another spelling of a numeric missing-value code."""
+        """Return whether a cell's text equals, as a number, a code for a missing value: "999.0" matches 999."""
         plain = word.replace(mark, POINT)
         return _is_finite_float_text(plain) and float(plain) in self._codes
 
@@ -584,6 +596,7 @@ def _typed_numbers(cells: Sequence[object]) -> Floats | None:
 
 
 def _is_finite_float_text(word: str) -> bool:
+    """Return whether Python's `float` reads a text as a finite number. Texts with underscores do not count."""
     try:
         return "_" not in word and bool(np.isfinite(float(word)))
     except ValueError:

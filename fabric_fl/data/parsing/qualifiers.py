@@ -58,9 +58,10 @@ class Qualifiers:
         self._cells: dict[int, set[object]] = {position: set() for position in sorted(watched)}
 
     def applied(self, name: str) -> dict[str, tuple[int, str]]:
-        """Return the other columns that, by the owner's answers, give the unit, sign or < and > of the column `name`.
+        """Return the other columns that the table's owner has confirmed as saying how to read the numbers in `name`.
 
-        The result maps `UNITS`, `SIGNS` or `LIMITS` to the position of that other column and the owner's answer.
+        The key says what the other column holds: `UNITS` for units, `SIGNS` for words such as debit and credit, or
+        `LIMITS` for < and >. The value is that column's position and the owner's answer.
         """
         return {
             kind: (position, answer)
@@ -86,7 +87,10 @@ class Qualifiers:
                 del self._cells[position]
 
     def _may_qualify(self, words: set[str]) -> bool:
-        """Return whether a column with these distinct values could still be one of units, signs or comparisons."""
+        """Return whether a column with these distinct texts may say how to read the numbers of another column.
+
+        That is so if it is still empty, or if any text is a unit, a sign such as debit or credit, or a < or >.
+        """
         units = [unit for column, _ in self._read.values() for unit in conversions(column)]
         return not words or any(word in _SIGNS or is_unit(word) or find_unit(word, units) for word in words)
 
@@ -168,14 +172,17 @@ def _make_negative(cell: object) -> object:
 
 
 def _column_is_mostly_numeric(records: Sequence[Row], position: int) -> bool:
+    """Return whether more than half of the non-missing cells in the column at `position` are numbers."""
     words = [word for row in records if position < len(row) and (word := word_of(row[position])) not in NOTHING]
     return sum(map(is_number, words)) * 2 > sum(map(bool, words))
 
 
 def _are_other_units(words: set[str], column: Number) -> bool:
-    """Return whether a column's values are units, not all equal to the unit of the numeric column `column`.
+    """Return whether another column's distinct texts, `words`, seem to be units that change how `column` is read.
 
-    Single letters alone do not count, because they may be codes, as for sex.
+    At least half of them must be units, and some text must differ from the unit that the schema gives the numeric
+    `column`. If the schema gives none, there must be several texts. Single letters alone do not count as units, because
+    they may be codes, as for sex.
     """
     words, known = {word.rstrip(".") for word in words - NOTHING}, conversions(column)
     units = {word for word in words if find_unit(word, known) or is_unit(word)}

@@ -97,7 +97,10 @@ def is_plain_unit(word: str) -> bool:
 
 
 def usual_name(unit: str) -> str:
-    """Return the name that a schema gives to a unit: English for a time, unless it is a symbol such as h or min."""
+    """Return the spelling of a unit to write into a schema, such as "months" for "Monate".
+
+    Units of time are translated into English. The symbols h, min and s, and all other units, are unchanged.
+    """
     key = unit_key(unit)
     return key if key in SECONDS and unit not in ("h", "min", "s") else unit
 

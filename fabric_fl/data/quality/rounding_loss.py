@@ -27,7 +27,10 @@ class RoundingLoss:
     kept: list[npt.NDArray[np.float64]] = field(default_factory=list)
 
     def add(self, values: npt.NDArray[np.float64]) -> None:
-        """Count values that rounding to the column's decimals has changed, and keep the earliest ones as a sample."""
+        """Add `values`, which rounding to the schema's decimals has changed, to the count of such values.
+
+        The first ones are also kept as a sample, to suggest how many decimals the column needs.
+        """
         if self.count < _SAMPLE_SIZE:
             self.kept.append(values)
         self.count += len(values)
@@ -60,7 +63,8 @@ class RoundingLoss:
 def _extra_decimals_needed(values: npt.NDArray[np.float64], spread: float) -> int:
     """Return how many more decimal places (1 to 9) a column needs so that rounding loses little information.
 
-    They suffice if 99% of `values` are then exact, or if the column's `spread` covers enough distinct steps.
+    They suffice if 99% of `values` are then exact, or if the interquartile range, `spread`, is then at least 100 units
+    of the last decimal place.
     """
     for more in range(1, 9):
         finer = values * 10.0**more

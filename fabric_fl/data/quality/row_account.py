@@ -77,7 +77,10 @@ class RowAccount:
             self._excluded[kind].add(number)
 
     def check_quotes(self, numbers: Iterable[int], rows: Sequence[Row]) -> None:
-        """Record the rows in which stray quotation marks seem to have joined several records into one cell."""
+        """Note the CSV rows in which an unclosed quotation mark seems to have pulled the following lines into one cell.
+
+        The table's owner is told of them later, because the records in those lines would be lost.
+        """
         for number, row in zip(numbers, rows, strict=True):
             if isinstance(row, Multiline) and (count := self._shape.count_joined_records(row, row.separator)):
                 self._joined.add(int(number))
@@ -88,7 +91,11 @@ class RowAccount:
         self._pending[number] = width
 
     def add_records(self, numbers: npt.NDArray[np.int64]) -> None:
-        """Count the current block's records, given by row number, according to how many cells each has."""
+        """Tally the rows just read by their number of cells, so that too short or too long rows can be reported.
+
+        `numbers` are the row numbers of those that hold records. A row is taken to be as wide as the header unless
+        `note_width` has said otherwise.
+        """
         regular = numbers
         if self._pending:
             is_irregular = np.isin(numbers, [*self._pending])

@@ -122,7 +122,12 @@ class RowGrain:
         """Collect row hashes, patient IDs and frequencies from the next rows, to find out what one row represents.
 
         They later reveal duplicate rows, several visits per patient, or rows that each stand for many records.
-        `numbers` are the row numbers of the records. `hashes`, if given, hashes the rows in place of Python's `hash`.
+
+        Args:
+            rows: The next rows of the table.
+            is_record: Which of them hold data, unlike a row of totals, for example.
+            numbers: The row numbers of those that hold data.
+            hashes: A function that returns a hash of each row; None to use Python's `hash`.
         """
 
         def records(cells: Iterable[T]) -> Iterable[T]:
@@ -157,9 +162,10 @@ class RowGrain:
                 self._periods = start, stop
 
     def settle(self, table: Table, findings: Findings) -> Table:
-        """Return the table with frequencies expanded, duplicates removed or visits combined, as its owner has chosen.
+        """Return the table with one row per record, according to its owner's answers about what the rows represent.
 
-        Notes, warnings and questions about the rows are added to `findings`.
+        A row with a frequency is repeated that many times, duplicate rows are removed, or a patient's visits are
+        merged. Notes, warnings and questions about the rows are added to `findings`.
         """
         if self._count is not None:
             return self._expand_frequencies(table, findings)
@@ -265,6 +271,7 @@ class RowGrain:
 
 
 def _row_hashes(rows: RowBlock, count: int) -> Indices:
+    """Return Python's `hash` of each of the `count` rows, to detect duplicate rows."""
     try:
         return np.fromiter(map(hash, rows.rows()), np.int64, count)
     except TypeError:  # a DataFrame may hold lists
@@ -272,7 +279,11 @@ def _row_hashes(rows: RowBlock, count: int) -> Indices:
 
 
 def _has_repeated_run(firsts: Indices, is_repeated: Mask) -> bool:
-    """Return whether a run of earlier rows is repeated in order, for at least `_MIN_RUN` rows after its first."""
+    """Return whether more than `_MIN_RUN` consecutive rows recur later in the same order, as if exported twice.
+
+    For each row, `firsts` has the index of the first row that equals it, and `is_repeated` whether that is an earlier
+    row.
+    """
     follows = np.r_[False, is_repeated[1:] & (np.diff(firsts) == 1), False]
     edges = np.flatnonzero(np.diff(follows))
     return bool((edges[1::2] - edges[::2]).max(initial=0) >= _MIN_RUN)
@@ -285,7 +296,10 @@ def _stops_before_start(start: object, stop: object) -> bool:
 
 
 def _combine_visits(table: Table, findings: Findings) -> Table:
-    """Return one record for each patient, with the one value that the patient's rows have in each column."""
+    """Merge each patient's rows, such as several visits, into one record that has the values of all of them.
+
+    If a patient's rows disagree in a column, or the table has no patient IDs, a problem is added to `findings`.
+    """
     if table.groups is None:
         findings.problems.append(Problem("rows cannot be combined, because the schema names no group"))
         return table

@@ -21,11 +21,14 @@ class Totals(totals.Totals):
         super().__init__(records, is_number, values)
 
     def texts_of(self, cells: Sequence[object]) -> set[str]:
-        """Return a column's distinct cells that may be labels such as "Total". Numbers in a large file are skipped."""
+        """Return the distinct texts among a column's cells, to search them for labels such as "Total".
+
+        If polars read the cells, as it does for a large file, numeric cells are omitted for speed.
+        """
         if isinstance(cells, TypedCells):
             return set(cells.words(~np.isfinite(cells.numbers(POINT)))[0])
         return super().texts_of(cells)
 
     def is_filled(self, cells: Sequence[object]) -> bool:
-        """Return whether no cell is empty."""
+        """Return whether every one of a column's `cells` is non-empty."""
         return not cells.are_in([""]).any() if isinstance(cells, TypedCells) else super().is_filled(cells)

@@ -96,7 +96,7 @@ class Comparison:
         return self.sentence
 
     def keep(self, private: Path) -> None:
-        """Save the comparison in the organisation's private folder, which it never leaves."""
+        """Save this comparison of the federated and the local model as JSON in the organisation's private folder."""
         write_atomically(private / self.task / _FILE, json.dumps(asdict(self), ensure_ascii=False), mode=PRIVATE)
 
     @classmethod
@@ -121,13 +121,14 @@ def compare(
     """Compare the federated model with a model trained only on local data, on the trainer's held-out records.
 
     Args:
-        trainer: The organisation's trainer, which must have `holdout_answers`.
+        trainer: The organisation's trainer. It must have `holdout_answers`, which predicts the held-out records.
         task: The task's training settings.
-        name: The task's id.
-        number: The number of the common model.
-        common: The common model's weights.
+        name: The task's ID.
+        number: The federated model's position in the task's sequence of committed models.
+        common: The federated model's weights.
         own: The model that was trained only on the organisation's data.
-        private: The private folder, which remembers how many models were tried on these records.
+        private: The organisation's private folder. If given, the comparison is logged there, and the result says how
+            many tasks have been evaluated on the same records.
 
     Raises:
         DataError: There is no holdout, or the trainer returns no predictions for it (FL-DATA-HOLDOUT).
@@ -138,9 +139,15 @@ def compare(
 def compare_predictions(
     holdout: HoldoutPredictions, task: TrainingTask, name: str, number: int, private: Path | None = None
 ) -> Comparison:
-    """Compare the common model with an organisation's local model, from their predictions on held-out records.
+    """Compare the federated model with an organisation's local model, from their predictions on held-out records.
 
-    The other arguments are those of `compare`.
+    Args:
+        holdout: The true labels and both models' predictions.
+        task: The task's training settings.
+        name: The task's ID.
+        number: The federated model's position in the task's sequence of committed models.
+        private: The organisation's private folder. If given, the comparison is logged there, and the result says how
+            many tasks have been evaluated on the same records.
     """
     sums = holdout.differences()
     terms = None if task.data is None else DataSpec.from_text(task.data)
@@ -178,10 +185,10 @@ def _relative_to_own_error(part: float, sums: Differences) -> float | None:
 
 
 def _score_models(holdout: HoldoutPredictions, terms: DataSpec | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
-    """Score the common model, the local model and the constant baseline on the held-out records.
+    """Score the federated model, the local model and a constant prediction on the held-out records.
 
-    Also return a mask each for the common and the local model: the records that it predicts correctly, or for a numeric
-    target more closely than the other model.
+    Return the three scores, and two masks of records: where the federated model succeeds, and where the local model
+    does. To succeed is to predict the right class or, for a numeric target, to be closer than the other model.
     """
     predictions = (holdout.common, holdout.own, holdout.guess)
     if holdout.classes:
@@ -224,7 +231,11 @@ def _baseline_label(holdout: HoldoutPredictions, terms: DataSpec | None) -> str:
 
 
 def _record_attempt(private: Path, holdout: HoldoutPredictions, terms: DataSpec | None, task: str) -> int:
-    """Record that a task's model was evaluated on a holdout; return its position among the tasks evaluated on it."""
+    """Log that a task's model was evaluated on these held-out records, and return which attempt that is, from 1.
+
+    Each task counts once. The user is shown the number, because trying many models on the same records makes a chance
+    improvement more likely.
+    """
     truth = holdout.truth
     if terms is not None and not holdout.classes:  # Each task scales the target differently.
         center, scale = map(float, terms.scaling[terms.schema.target])

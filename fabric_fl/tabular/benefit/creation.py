@@ -91,13 +91,15 @@ def _is_due(ledger: FLLedger, task: Task) -> bool:
 def ensure_task(
     ledger: FLLedger, store: BlobStore, spec: Mapping[str, Any], initial: bytes, agreed: Sequence[str]
 ) -> Task:
-    """Return a follow-up task from the ledger, and create it first if no other organisation has yet.
+    """Return the task with the ID in `spec` from the ledger, and create it first if it does not exist.
+
+    Several organisations may try to create the same task at once; all of them get the one that was committed.
 
     Args:
         ledger: The ledger, accessed as one organisation.
         store: That organisation's blob store, from which the others fetch the initial model.
-        spec: The task's specification, as tasks:Create takes it.
-        initial: The initial model.
+        spec: The task's specification, as the chaincode function tasks:Create takes it.
+        initial: The encoded initial model.
         agreed: The fields in which an existing task must equal `spec`.
 
     Raises:

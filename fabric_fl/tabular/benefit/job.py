@@ -20,9 +20,10 @@ from fabric_fl.tabular.local_table import OwnTable
 
 
 def benefit(member: OrganisationContext, task: str, stop: threading.Event | None = None) -> str:
-    """Take part in the follow-up task that compares the common model with all local ones; return its summary.
+    """Take part in the follow-up task that compares a finished task's federated model with locally trained ones.
 
-    The result is "" if no such comparison is made.
+    Each organisation contributes its models' errors on held-out records. Return the one-line summary of the combined
+    result, or "" if no such comparison is made.
     """
     record = member.ledger.task(task)
     if why := why_no_benefit(member.ledger, record):
@@ -51,9 +52,9 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
 
 
 def report_benefit(member: OrganisationContext, task: str, stop: threading.Event | None) -> None:
-    """Take part in comparing a finished task's common model with local ones, and notify the user of the result.
+    """Take part in the follow-up task that compares federated and local models, and show the user its result.
 
-    If the comparison fails, the notice gives the reason.
+    `task` is the finished task that trained the federated model. If the comparison fails, the user is shown the reason.
     """
     try:
         sentence = benefit(member, task, stop)

@@ -38,7 +38,11 @@ _JITTER = 1e-9  # This keeps the matrix invertible if columns are collinear.
 
 
 def local_trainer(kind: str, data: Any, holdout: Any) -> Trainer:
-    """Create a trainer for a local baseline model, which is never shared. The arguments are `make_trainer`'s."""
+    """Create a trainer for a model that learns from this organisation's data only, and is never shared.
+
+    `kind` names the type of model, `data` is the training data, and `holdout` the held-out data. The trainer runs in
+    this process.
+    """
     trainer = make_trainer(kind, data, holdout)
     if (stay_in_process := abilities(trainer).stay_in_process) is not None:
         stay_in_process()

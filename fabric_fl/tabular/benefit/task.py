@@ -47,11 +47,11 @@ _COUNT = len(fields(Differences))
 
 
 def allows_benefit(task: Task) -> bool:
-    """Return whether a task's settings allow its common model to be compared with all local models in total.
+    """Return whether a task's settings allow a follow-up task to compare its federated model with local models.
 
-    The task must use masked updates, and a model that predicts held-out records of tables. It must not be a linked
-    analysis or say `worth: false`. Nor may it use differential privacy, because its privacy budget would not cover the
-    published comparison.
+    That comparison publishes held-out errors summed over all organisations. The task must use secure aggregation, and a
+    model that predicts held-out records of tables. It must not be a linked analysis, or have opted out with `worth:
+    false`. Nor may it use differential privacy, because its privacy budget would not cover the published sums.
     """
     return (
         task.worth is None
@@ -70,7 +70,10 @@ def initial_model() -> bytes:
 
 
 def _zero_model() -> ModelBlob:
-    """Return an all-zero model whose one tensor has an element for each digit of the encoded held-out error sums."""
+    """Return the all-zero initial model of the task that adds up the organisations' held-out prediction errors.
+
+    The model only carries numbers: each of `_COUNT` sums is split into `_WIDTH` digits, with one weight per digit.
+    """
     return ModelBlob(Tensors.in_order([("sums", np.zeros(_COUNT * _WIDTH, np.float32))]))
 
 
@@ -94,19 +97,19 @@ def benefit_spec(task: Task, number: int) -> dict[str, Any]:
 
 
 def evaluated_model(benefit_task: Task) -> int:
-    """Return the number of the model that a benefit task evaluates."""
+    """Return the sequence number of the federated model that a follow-up task compares with the local models."""
     return int(json.loads(benefit_task.model.architecture)["model"])
 
 
 def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions | None, held: Table | None) -> str:
-    """Compute and save the held-out error sums that an organisation will send to compare federated and local models.
+    """Sum the federated and the local model's errors on held-out records, and save the sums for sending later.
 
     Sums that are already saved are kept. Zeros are saved if too few held-out people can be used without revealing
     individuals. Return a notice for the organisation's staff about unused records, or "".
 
     Args:
         private: The organisation's private folder.
-        benefit_task: The benefit task.
+        benefit_task: The follow-up task that adds up all organisations' sums.
         predictions: Both models' predictions for the held-out records; None if none are held out.
         held: The held-out records.
     """
@@ -150,15 +153,19 @@ class BenefitTrainer:
         self._private = private
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Raise `DataError` unless the organisation has saved its comparison of the common and the local model."""
+        """Raise `DataError` unless the held-out errors of the federated and the local model were saved for sending."""
         self._load_saved_sums(task)
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """Return 1 as the update's aggregation weight, so that all organisations' error sums are weighted equally."""
+        """Return 1 as the update's aggregation weight, so that every organisation's update counts equally."""
         return 1
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Return the organisation's saved held-out error sums, encoded as a model update."""
+        """Return a model update that carries sums of prediction errors to secure aggregation; nothing is trained.
+
+        The sums are those of the federated and the local model on this organisation's held-out records, as `prepare`
+        saved them.
+        """
         totals = encoding.steps(np.array(self._load_saved_sums(task), np.float64), _BITS)
         secret = secret_bytes(self._private, seed, (_WIDTH - 1) * _COUNT).reshape(_COUNT, -1)
         (name,) = model.tensors.names
@@ -172,7 +179,11 @@ class BenefitTrainer:
         """Do nothing, because this trainer holds no resources."""
 
     def _load_saved_sums(self, task: TrainingTask) -> list[float]:
-        """Load the held-out error sums that `prepare` saved for a task, or raise `DataError`."""
+        """Load the summed prediction errors of the federated and the local model on the held-out records.
+
+        Raises:
+            DataError: `prepare` has not saved them for this task, or the file is unreadable.
+        """
         try:
             written: list[float] = json.loads((self._private / task.id / _FILE).read_text(encoding="utf-8"))
         except (OSError, ValueError) as error:

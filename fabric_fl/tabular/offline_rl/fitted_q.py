@@ -61,7 +61,7 @@ class LogTrainer:
         self._warned = False
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Check that the log fits the task and its model."""
+        """Raise an error unless the logged actions, rewards and state size suit the task and its Q network."""
         policy = terms_of(task)[1]
         _require_actions(self._log, policy)
         _require_scale(self._log, policy)
@@ -69,11 +69,14 @@ class LogTrainer:
         self._fitting(task, model, self._log).check(task, model)
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """Return the number of steps to train on."""
+        """Return the number of logged transitions that are used for training."""
         return len(self._log.action)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Fit the network to the Q targets that the committed model gives for each step of the log."""
+        """Run one fitted Q iteration on the organisation's logged transitions, and return the model update.
+
+        The Q targets are computed from `model`, and the network is then fitted to them by regression.
+        """
         _require_scale(self._log, terms_of(task)[1])
         try:
             return self._fitting(task, model, self._log).train(task, model, seed)
@@ -84,7 +87,10 @@ class LogTrainer:
             ) from error
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Return the temporal-difference error as `loss`, and with an environment also the `reward`."""
+        """Return the temporal-difference error on the held-out transitions as the metric `loss`.
+
+        If the trainer was given a Gymnasium environment, `reward` is the mean return of the learnt policy in it.
+        """
         measured = self._holdout_trainer(task, model).evaluate(task, model)
         return measured if self._env is None else measured | {"reward": self._reward(task, model)}
 
@@ -100,7 +106,11 @@ class LogTrainer:
         """Do nothing: this trainer holds no resources."""
 
     def _holdout_trainer(self, task: TrainingTask, model: ModelBlob) -> NumpyTrainer:
-        """Return a supervised trainer that evaluates Q targets on the held-out transitions; fail if there are none."""
+        """Return a regression trainer that measures how far the model is from its Q targets on held-out transitions.
+
+        Raises:
+            DataError: No transitions are held out.
+        """
         if self._holdout is None:
             raise DataError(
                 "no part of the log is held out",
@@ -110,7 +120,7 @@ class LogTrainer:
         return self._fitting(task, model, self._holdout, held_out=True)
 
     def _fitting(self, task: TrainingTask, model: ModelBlob, log: Log, *, held_out: bool = False) -> NumpyTrainer:
-        """Return a supervised trainer whose labels are the model's Q targets for this log."""
+        """Return a regression trainer whose inputs are the logged states, and whose labels are their Q targets."""
         policy = terms_of(task)[1]
         _require_actions(log, policy)
         outputs = model.tensors.shapes[-1][0]
@@ -153,13 +163,15 @@ class ActionTable(OwnTable):
         self._actions = log.action
 
     def require_fitting(self, data: str) -> None:
-        """Raise unless the task is one of reinforcement learning, and the log has enough transitions with its actions.
+        """Raise unless the task is one of reinforcement learning, and the logged transitions suit it.
+
+        There must be enough transitions, and each must use an action that the task defines.
 
         Args:
             data: The JSON text of the task's `DataSpec`, which lists the possible actions.
 
         Raises:
-            DataError: The task or the log does not fit. The message says why.
+            DataError: One of these conditions is not met. The message says which.
         """
         terms = DataSpec.from_text(data)
         if terms.policy is None:
@@ -170,10 +182,12 @@ class ActionTable(OwnTable):
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
 
     def records(self, schema: Schema, *, held_out: bool = True) -> tuple[Table, Table | None]:
-        """Return the log as a table with a row per transition and a yes-no column per action, and no holdout.
+        """Return (table, None), where the table says which action each logged transition took, for counting them.
+
+        It has a row per transition and a yes-no column per action. None means that no records are held out.
 
         Raises:
-            TableError: The log contains an action that the task does not define.
+            TableError: The schema is not a list of actions, or a transition has an action that it does not define.
         """
         if schema != Policy(tuple(column.name for column in schema.columns)).schema:
             raise TableError(_NEEDS_TABLE[0], code="FL-DATA-TYPE", remedy=_NEEDS_TABLE[1])
@@ -186,7 +200,12 @@ class ActionTable(OwnTable):
 
 
 def _q_targets(task: TrainingTask, model: ModelBlob, log: Log, policy: Policy) -> Array:
-    """Return the Q targets: the model's own values, but reward plus discounted next value for the action taken."""
+    """Return the regression labels `[n, actions]` for one fitted Q iteration on the logged transitions.
+
+    For the action taken, the label is (1 - discount) * reward / scale + discount * max Q(next state), without the
+    second term at the end of an episode. For other actions it is the model's current Q value, so that they add no
+    error.
+    """
     discount = float(policy.discount)
     labels = values(task, model, log.state)
     following = np.where(log.end, 0.0, values(task, model, log.next_state).max(axis=1))
@@ -196,7 +215,7 @@ def _q_targets(task: TrainingTask, model: ModelBlob, log: Log, policy: Policy) -
 
 
 def _holdout_mask(steps: int, share: float | None) -> npt.NDArray[np.bool_]:
-    """Return a mask of the held-out steps, which is the same each time."""
+    """Return a mask that holds out about `share` of `steps` transitions, chosen at random with a fixed seed."""
     if share is None:
         return np.zeros(steps, np.bool_)
     if not 0 < share < 1:
@@ -217,14 +236,14 @@ def _episode_return(env: Any, act: Callable[[Array], int], seed: int) -> float:
 
 
 def _require_actions(log: Log, policy: Policy) -> None:
-    """Raise `DataError` if the log has an action number that the task's policy does not define."""
+    """Raise `DataError` if a logged transition has an action index beyond the task's list of actions."""
     if log.action.max() >= len(policy.actions):
         message, remedy = _unknown_action_message(log.action, len(policy.actions))
         raise DataError(message, code="FL-DATA-LABELS", remedy=remedy)
 
 
 def _unknown_action_message(actions: Array, known: int) -> tuple[str, str]:
-    """Return the error message and remedy for a log whose action numbers exceed those of the task."""
+    """Return the error message and remedy for logged action indices beyond the task's `known` actions."""
     return (
         f"the log's actions run to {actions.max()}, the task's from 0 to {known - 1}",
         "Number the actions from 0, in the order of the task's `policy`.",

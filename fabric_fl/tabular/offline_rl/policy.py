@@ -38,30 +38,36 @@ def terms_of(task: TrainingTask) -> tuple[DataSpec, Policy]:
 
 @lru_cache(maxsize=8)
 def _cached_spec(data: str) -> DataSpec:
-    """Return the `DataSpec` (schema, counts and possible actions) parsed from the JSON text in a task's `data` field.
+    """Parse a reinforcement learning task's data specification (`DataSpec`) from its JSON text, with a cache.
 
-    The result is cached, because every round of the task needs it.
+    The specification lists the possible actions and how often each was taken. Every round of the task needs it.
     """
     return DataSpec.from_text(data)
 
 
 def values(task: TrainingTask, model: ModelBlob, states: Array) -> Array:
-    """Return the model's Q values `[n, actions]` for states `[n, d]`, in units of the task's scale."""
+    """Return the model's Q values `[n, actions]` for states `[n, d]`.
+
+    The model learns from rewards multiplied by (1 - discount) / scale, where scale is the typical reward that the task
+    states. Its Q values are multiplied by the same factor.
+    """
     require_kind(task, KIND)
     return probabilities(task, model, states)
 
 
 def decide(task: TrainingTask, model: ModelBlob, state: Any) -> int:
-    """Return the number of the best action in a state, among those that the organisations' logs have taken.
+    """Return the index of the action with the highest Q value in one state.
+
+    If the task records how often each action occurs in the training data, actions that never occur are not chosen.
 
     Args:
-        task: A task with a policy.
+        task: A reinforcement learning task.
         model: One of the task's models.
-        state: The state's numbers `[d]`, scaled as in the logs.
+        state: The state vector `[d]`, scaled as in the training data.
 
     Raises:
-        ModelError: The task has no policy.
-        DataError: The state does not have the form of the states in the logs.
+        ModelError: The task is not one of reinforcement learning.
+        DataError: The state has the wrong shape or type, or is not finite.
     """
     numbers = np.atleast_1d(array_of(state, "state"))
     inputs = model.tensors.shapes[0][0]
@@ -77,7 +83,10 @@ def decide(task: TrainingTask, model: ModelBlob, state: Any) -> int:
 
 
 def decisions(task: TrainingTask, model: ModelBlob, states: Array) -> Array:
-    """Return the action with the highest Q value for each state `[n, d]`, among those that the logs have taken."""
+    """Return the index of the action with the highest Q value for each of the states `[n, d]`.
+
+    If the task records how often each action occurs in the training data, actions that never occur are not chosen.
+    """
     terms, policy = terms_of(task)
     expected = values(task, model, states)
     if terms.counts is not None:

@@ -67,7 +67,10 @@ def _load_npz(path: Path) -> list[Array]:
 
 
 def _validate_log_arrays(arrays: dict[str, Array]) -> dict[str, Array]:
-    """Check a log's arrays for types, shapes and finite values; return them with integer actions and boolean ends."""
+    """Check the types, shapes and finiteness of the arrays of logged transitions, and return them in standard form.
+
+    States become `[n, d]`, actions integers, and `end`, which marks an episode's last transition, booleans.
+    """
     for name, array in arrays.items():
         if array.dtype.kind not in "fiub" or array.ndim == 0:
             raise DataError(f"`{name}` holds {array.dtype} values, not an array of numbers", code="FL-DATA-TYPE")

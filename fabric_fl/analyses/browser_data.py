@@ -39,9 +39,10 @@ GIVEN = ("per", "from", "to")
 
 
 def recomputation_metadata(study: Study, model: Model, report: Report) -> dict[str, Any] | None:
-    """Return the metadata with which a browser recomputes an analysis's results from a committed model.
+    """Return the JSON data with which a browser script recomputes, and so verifies, an analysis's published results.
 
-    The result is None for an analysis that a plug-in adds, and for a report without table rows.
+    The data describes how the sums in the committed model are laid out, and includes the published rows. The result is
+    None for an analysis that a plug-in adds, and for a report without table rows.
 
     Args:
         study: The analysis.
@@ -57,7 +58,10 @@ def recomputation_metadata(study: Study, model: Model, report: Report) -> dict[s
 
 
 def _legacy_regression_metadata(study: Regression, _model: Model, report: Report) -> dict[str, Any]:
-    """Return what a browser needs to recompute a first-generation regression from its totals."""
+    """Return the scaling and options of a regression in the old task format, for the script that verifies it.
+
+    The script runs in a browser, and recomputes the coefficients from the sums in the committed model.
+    """
     center, scale = _scaling(study)
     return {
         "how": "regression",
@@ -72,7 +76,10 @@ def _legacy_regression_metadata(study: Regression, _model: Model, report: Report
 
 
 def _regression_metadata(study: FederatedRegression, model: Model, report: Report) -> dict[str, Any]:
-    """Return what a browser needs to recompute a multi-round regression from its totals."""
+    """Return a regression's layout, scaling and contrasts, for the script that verifies its results in a browser.
+
+    The script needs them to recompute the coefficient table from the sums in the committed model.
+    """
     fit = fit_of(study, model)
     records = [record for record in report.records if record["term"] != "intercept"]
     rows = [
@@ -108,12 +115,16 @@ def _regression_metadata(study: FederatedRegression, model: Model, report: Repor
 
 
 def _stage_layouts(stages: Stages) -> list[list[tuple[str, int]]]:
-    """Return the name and size of each block of totals, for each stage that follows a regression's fit."""
+    """Return the (name, length) of each array that organisations sum, as one list per round of collection."""
     return [list(stage.items()) for stage in stages.stages]
 
 
 def _comparison_metadata(additions: Additions, known: Known, report: Report) -> dict[str, Any] | None:
-    """Return what a browser needs to recompute a report's standardised risks or means; None if it has none."""
+    """Return the names and layout of a report's standardised risks or means, for the script that verifies them.
+
+    The script runs in a browser, and recomputes them from the committed model. The result is None if the report has no
+    such values.
+    """
     about, risks, mix = additions.about, additions.risks, additions.standardised_curves
     names = [name for name in report.facts if name.startswith("standardised ")]
     if about is None or not names:
@@ -127,14 +138,21 @@ def _comparison_metadata(additions: Additions, known: Known, report: Report) -> 
 
 
 def _time_grid_metadata(mix: StandardisedCurves, known: Known) -> dict[str, Any]:
-    """Return the time grid, interval ends and horizon from which a browser recomputes standardised survival curves."""
+    """Return the time points of standardised survival curves, for the script that recomputes them in a browser.
+
+    The dict has all candidate times (`grid`), the indices of those that are published (`ends`) and of the time at which
+    risks are compared (`horizon`), and the name of the array that holds the variances (`squares`).
+    """
     steps, grid = mix.steps(known), [time.value for time in mix.timeline.times]
     squares = "adjusted squares" if mix.uses_model else "curve squares"
     return {"grid": grid, "ends": steps.ends, "horizon": steps.horizon, "squares": squares}
 
 
 def _weighted_curves_metadata(study: WeightedCurves, model: Model, _report: Report) -> dict[str, Any]:
-    """Return what a browser needs to recompute weighted Kaplan-Meier curves from their totals."""
+    """Return the layout and time grid of weighted Kaplan-Meier curves, for the script that verifies them in a browser.
+
+    The script needs them to recompute the curves from the sums in the committed model.
+    """
     known = study.known(model)
     mix = study.mix(known)
     layout = {"length": study.length, "stages": _stage_layouts(study.stages), "groups": mix.compared.groups}
@@ -142,17 +160,23 @@ def _weighted_curves_metadata(study: WeightedCurves, model: Model, _report: Repo
 
 
 def _legacy_survival_metadata(study: Survival, _model: Model, _report: Report) -> dict[str, Any]:
-    """Return the groups and time steps from which a browser recomputes first-generation survival curves."""
+    """Return the groups and time steps of Kaplan-Meier curves in the old task format, for their verification script.
+
+    The script runs in a browser, and recomputes the curves from the counts in the committed model.
+    """
     return {"how": "curves", "groups": study.groups, "steps": study.steps, "step": study.step}
 
 
 def _pooled_curves_metadata(study: Curves, model: Model, report: Report) -> dict[str, Any]:
-    """Return what a browser needs to recompute pooled Kaplan-Meier curves from their totals."""
+    """Return the groups and time steps of pooled Kaplan-Meier curves, for the browser script that verifies them."""
     return {**_legacy_survival_metadata(study.counted_by(model), model, report), "length": study.length}
 
 
 def _life_table_metadata(study: LifeTable, model: Model, _report: Report) -> dict[str, Any]:
-    """Return what a browser needs to recompute a life table from its totals."""
+    """Return a life table's number of groups and step end times, for the script that verifies it in a browser.
+
+    The script needs them to recompute the survival curves from the counts in the committed model.
+    """
     shared_state, _ = study.unpack_model(model)
     ends = study.borders[study.steps(shared_state) + 1] / 10.0**study.time.decimals
     return {
@@ -164,7 +188,10 @@ def _life_table_metadata(study: LifeTable, model: Model, _report: Report) -> dic
 
 
 def _legacy_summary_metadata(study: Summary, _model: Model, _report: Report) -> dict[str, Any]:
-    """Return what a browser needs to recompute first-generation summary statistics from their totals."""
+    """Return the variables and scaling of summary statistics in the old task format, for the script that verifies them.
+
+    The script runs in a browser, and recomputes the statistics from the sums in the committed model.
+    """
     rows = [
         {"term": factor.name, "place": place, "sign": 1, "gap": None, "base": None}
         | {"center": factor.center, "scale": factor.scale}
@@ -174,7 +201,7 @@ def _legacy_summary_metadata(study: Summary, _model: Model, _report: Report) -> 
 
 
 def _summary_metadata(study: Description, model: Model, _report: Report) -> dict[str, Any]:
-    """Return what a browser needs to recompute summary statistics from their totals."""
+    """Return the layout of the sums behind summary statistics, for the script that verifies them in a browser."""
     return {
         "how": "summary",
         "length": study.length,
@@ -184,7 +211,10 @@ def _summary_metadata(study: Description, model: Model, _report: Report) -> dict
 
 
 def _trees_metadata(study: Trees, model: Model, report: Report) -> dict[str, Any]:
-    """Return what a browser needs to recompute the feature importances or the scorecard of boosted trees."""
+    """Return the hyperparameters and features of boosted trees, for the script that verifies them in a browser.
+
+    The script needs them to recompute the feature importances, or the scorecard, from the committed model.
+    """
     layout: dict[str, Any] = {name: getattr(study, name) for name in ("trees", "depth", "bins", "rate", "penalty")}
     layout |= {
         "how": "trees",

@@ -84,7 +84,7 @@ class Study(ABC):
 
     @abstractmethod
     def _prepare(self) -> None:
-        """Check the analysis's options against the schema, and set the attributes that are derived from them."""
+        """Check the analysis's options against the schema, and set derived attributes. Subclasses implement this."""
 
     @property
     def architecture(self) -> str:
@@ -94,7 +94,7 @@ class Study(ABC):
     @property
     @abstractmethod
     def count(self) -> int:
-        """Return how many totals an organisation sends."""
+        """Return how many integers an organisation sends in one round, before they are encoded as base-256 digits."""
 
     @property
     def size(self) -> int:
@@ -103,10 +103,10 @@ class Study(ABC):
 
     @property
     def secrets(self) -> int:
-        """Return how many secret random bytes an organisation needs to encode its totals for one round.
+        """Return how many secret random bytes an organisation needs to encode its sums for one round.
 
-        The bytes randomise the base-256 digits of each total without changing its value. Otherwise the summed
-        digits would reveal how a total is divided among the organisations; see `encoding.py`.
+        Each sum is sent as base-256 digits, and the bytes are random carries between neighbouring digits. They leave
+        its value unchanged, but keep the summed digits from revealing how it is divided among the organisations.
         """
         return (self.width - 1) * self.count
 
@@ -123,7 +123,11 @@ class Study(ABC):
 
     @property
     def chance(self) -> KeyedUniform:
-        """Return the keyed random function with which the organisation rounds its counts. `at_home` sets it."""
+        """Return the organisation's keyed pseudorandom function, with which counts are randomly rounded for privacy.
+
+        Raises:
+            StudyError: The analysis has not been bound to an organisation's table and key with `at_home`.
+        """
         if self._chance is None:
             raise StudyError("an analysis counts in the name of an organisation: see Study.at_home")
         return self._chance
@@ -160,7 +164,8 @@ class Study(ABC):
     def with_flow(self, flow: OwnFlow) -> Study:
         """Return a copy of the analysis that reports the given counts of available, excluded and analysed people.
 
-        This is needed if the table that was passed to `at_home` is only part of the organisation's records.
+        Otherwise the analysis derives the counts from the table that it holds, which is wrong if records have already
+        been removed from that table.
         """
         own = copy(self)
         own._own_flow = flow
@@ -168,13 +173,14 @@ class Study(ABC):
 
     @property
     def flow_count(self) -> int:
-        """Return how many totals, at the end of the model, count the available, excluded and analysed people."""
+        """Return how many numbers at the end of each update count the available, excluded and analysed people."""
         return Flow.size(self.required, self.impossible) if self.has_flow else 0
 
     def flow_totals(self) -> list[int]:
-        """Return an organisation's counts of available, excluded and analysed people, as totals for its update.
+        """Return an organisation's counts of available, excluded and analysed people, to append to its update.
 
-        The counts are sent again in each round, so that the newest model always contains them.
+        The counts are sent in every round, so that the newest committed model always has them. The list is empty if the
+        task does not collect these counts.
         """
         if not self.has_flow:
             return []
@@ -199,7 +205,7 @@ class Study(ABC):
 
     @property
     def columns_read(self) -> tuple[str, ...]:
-        """Return the table columns about which the totals reveal something, without the target and the time."""
+        """Return the names of the table columns that the analysis uses, except the outcome and the follow-up time."""
         known = [column.name for column in self.terms.schema.columns]
         named = self.fields.get("columns")
         if named is None:  # Curves read at most a group column; trees read all.
@@ -226,7 +232,11 @@ class Study(ABC):
         """
 
     def digits(self, totals: encoding.Integers, secret: Secret | None) -> npt.NDArray[np.float64]:
-        """Encode an organisation's totals as the base-256 digits that it sends as its update; see `encoding.digits`."""
+        """Encode an organisation's integer sums as base-256 digits, which federated averaging can add exactly.
+
+        `secret` holds random carries between neighbouring digits, which leave each value unchanged. They keep the
+        summed digits from revealing how a sum is divided among the organisations.
+        """
         return encoding.digits(totals, self.width, None if secret is None else secret.reshape(len(totals), -1))
 
     def added_up(self, model: Model) -> encoding.Integers:
@@ -252,9 +262,9 @@ class Study(ABC):
         return {}
 
     def follows(self, before: Model | None, model: Model) -> bool:
-        """Return whether the state that organisations wrote into `model` matches the previous round's result.
+        """Return whether the progress recorded in `model` is what the previous round's model `before` implies.
 
-        The audit calls this. By default an analysis carries no state between rounds, so the result is True.
+        The audit calls this. The base class records no progress between rounds, so it returns True.
         """
         return True
 

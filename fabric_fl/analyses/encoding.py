@@ -1,4 +1,4 @@
-"""Encode large integer totals as base-256 digits, so that federated averaging can add them without rounding error.
+"""Encode integer totals (sums over records) as base-256 digits, so that federated averaging can add them exactly.
 
 A round's updates are 32-bit fixed-point numbers, here with 13 fractional bits, and its model is float32. Both hold
 small integers exactly: those of an update differ from the model's by less than 2^17. So an organisation sends each
@@ -27,12 +27,16 @@ Integers = npt.NDArray[Any]
 
 
 def digits(totals: Integers, width: int, secret: npt.NDArray[np.uint8] | None = None) -> npt.NDArray[np.float64]:
-    """Encode integer totals as base-256 digits, one total after the other, `[totals * width]`.
+    """Encode integers as base-256 digits, lowest first, in one flat vector of length `n * width`.
+
+    Small digits survive federated averaging in float32 exactly, whereas large integers would be rounded.
 
     Args:
-        totals: Integers, `[n]`. The last digit takes the remainder, and must stay within ±2^16.
+        totals: The integers, `[n]`. The last digit of each takes the remainder, and must stay within ±2^16.
         width: Number of digits per total.
-        secret: A byte for each digit but the last, `[n, width - 1]`; None for zeros.
+        secret: Random carries, `[n, width - 1]`; None for none. For each byte c, 256·c is added to a digit and c is
+            subtracted from the next, so the value stays the same. The carries keep the summed digits from revealing how
+            a total is divided among the organisations.
     """
     rest = totals
     written = np.empty((len(totals), width), np.float64)
@@ -47,9 +51,9 @@ def digits(totals: Integers, width: int, secret: npt.NDArray[np.uint8] | None = 
 
 
 def totals(mean: npt.NDArray[Any], organisations: int, width: int) -> Integers:
-    """Decode the combined totals from a committed model, which holds the `mean` of all organisations' digits.
+    """Decode integer sums over all organisations from `mean`, the federated average of their base-256 digits.
 
-    The totals are int64 where `width` is at most 8, and Python's integers otherwise.
+    Each sum has `width` digits. The result is int64 if `width` is at most 8, and Python integers otherwise.
     """
     sums = np.rint(mean.astype(np.float64) * organisations).astype(np.int64).reshape(-1, width)
     if width <= _MAX_INT64_DIGITS:
@@ -61,7 +65,7 @@ def totals(mean: npt.NDArray[Any], organisations: int, width: int) -> Integers:
 
 
 def steps(values: npt.NDArray[np.float64], bits: int) -> Integers:
-    """Quantise numbers to multiples of 2^-bits, and return the multiples as Python integers."""
+    """Convert floats to fixed point: multiply by 2^bits, round, and return an array of Python integers."""
     scaled = np.rint(np.ldexp(values, bits))
     return np.array([int(value) for value in scaled.tolist()], object)
 

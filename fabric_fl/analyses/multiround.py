@@ -43,13 +43,13 @@ class MultiRoundStudy(Study):
         """Return the most totals (sums over records) that an organisation sends in any one round of the analysis."""
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the shared state: the analysis's progress, which every organisation repeats identically in its update.
+        """Return the vector that carries the analysis's progress into the round after the committed model `before`.
 
-        `before` is the previous round's model, and None in round 1. By default, the state is the first round's
-        combined counts.
+        Every organisation puts an identical copy into its update. In round 1, `before` is None and the vector is all
+        zeros. After that, it holds by default the first round's counts, summed over all organisations.
 
         Raises:
-            StudyError: The organisations wrote different states into `before` (FL-MODEL-STATE).
+            StudyError: The updates behind `before` held different copies of the vector (FL-MODEL-STATE).
         """
         if before is None:
             return np.zeros(self.length)
@@ -62,12 +62,12 @@ class MultiRoundStudy(Study):
 
     @property
     def count(self) -> int:
-        """Return how many totals an organisation sends."""
+        """Return how many integers an organisation's update has: progress, sums over records and participant counts."""
         return self.length + self.max_totals + self.flow_count
 
     @property
     def size(self) -> int:
-        """Return the length of the model's vector, which encodes the analysis's progress and one round's totals."""
+        """Return the length of the model vector: the base-256 digits of the progress and of one round's sums."""
         return _DIGITS * self.length + self.width * (self.max_totals + self.flow_count)
 
     @property
@@ -79,25 +79,32 @@ class MultiRoundStudy(Study):
         return (self.width - 1) * (self.max_totals + self.flow_count)
 
     def pack_update(self, shared_state: Float64, combined: encoding.Integers) -> encoding.Integers:
-        """Concatenate the shared state's bits, an organisation's own sums and its participant counts as integers."""
+        """Return an organisation's update for one round as a single vector of integers.
+
+        The vector starts with the analysis's progress, `shared_state`, each float64 as its 64-bit pattern. Then come
+        the organisation's sums over its records, `combined`, padded with zeros, and its counts of available, excluded
+        and analysed people.
+        """
         bits = [int(number) for number in shared_state.view(np.uint64).tolist()]
         rest = [0] * (self.max_totals - len(combined))
         return np.array([*bits, *(int(number) for number in combined.tolist()), *rest, *self.flow_totals()], object)
 
     def digits(self, totals: encoding.Integers, secret: npt.NDArray[np.uint8] | None) -> npt.NDArray[np.float64]:
-        """Encode an organisation's update as base-256 digits: the shared state, then its own sums.
+        """Encode an organisation's update as base-256 digits, which federated averaging can add exactly.
 
-        Only the sums' digits are randomised with `secret`; the shared state is the same for all organisations.
+        The update starts with the analysis's progress, which all organisations send identically, followed by this
+        organisation's sums. `secret` holds random carries between the digits of the sums. They leave each value
+        unchanged, but keep the summed digits from revealing how a sum is divided among the organisations.
         """
         shared_state, own = totals[: self.length], totals[self.length :]
         hidden = None if secret is None else secret.reshape(len(own), -1)
         return np.concatenate([encoding.digits(shared_state, _DIGITS), encoding.digits(own, self.width, hidden)])
 
     def unpack_model(self, model: Model) -> tuple[Float64, encoding.Integers]:
-        """Return a committed model's shared state, and its round's combined totals.
+        """Split a committed model into the analysis's progress vector and its round's sums over all organisations.
 
         Raises:
-            StudyError: The organisations wrote different states (FL-MODEL-STATE).
+            StudyError: The organisations' updates held different copies of the progress vector (FL-MODEL-STATE).
         """
         border = _DIGITS * self.length
         added = np.rint(model[:border].astype(np.float64) * self.organisations).astype(np.int64)
@@ -111,14 +118,17 @@ class MultiRoundStudy(Study):
         """Recover values that all organisations sent identically, by dividing their sum by the number of organisations.
 
         Raises:
-            StudyError: The organisations repeated different totals (FL-MODEL-STATE).
+            StudyError: A sum is not divisible, so the organisations sent different values (FL-MODEL-STATE).
         """
         if any(total % self.organisations for total in combined.tolist()):
             raise state_mismatch_error()
         return np.asarray(combined // self.organisations)
 
     def follows(self, before: Model | None, model: Model) -> bool:
-        """Return whether the state that organisations wrote into `model` matches the previous round's result."""
+        """Return whether the progress recorded in `model` is what the previous round's model `before` implies.
+
+        The result is also False if the organisations' updates held different copies of that progress.
+        """
         try:
             return self.unpack_model(model)[0].tobytes() == self.expected_state(before).tobytes()
         except StudyError:

@@ -178,7 +178,7 @@ class Analysis(ABC):
     def ineligible(self) -> str:
         """Return a clause that names the people who are excluded because they cannot have the outcome.
 
-        The analysis plan lists their levels under `impossible`. The result is "" if it lists none.
+        The analysis plan's `impossible` entry names these people by column and level. Without one, the result is "".
         """
         columns = ((self.terms.schema.column(name), levels) for name, levels in self.plan.impossible.items())
         who = " or ".join(with_level(column, level) for column, levels in columns for level in levels)
@@ -208,9 +208,10 @@ class Analysis(ABC):
         return ()
 
     def check_table(self, table: Table, answers: Mapping[str, str]) -> list[str]:
-        """Check an organisation's table against the plan, and return warnings about contradictions.
+        """Check an organisation's table against the analysis plan, and return warnings about contradictions.
 
-        An unanswered question about the table is also a warning, unless the plan requires answers.
+        The table may raise questions for its owner, such as whether a patient's rows are successive periods, and
+        `answers` holds the replies. An unanswered question is a warning, or an error if the plan requires answers.
 
         Raises:
             TableError: An answer is missing (FL-DATA-AMBIGUOUS), or an answer rules the table out (FL-DATA-DESIGN).
@@ -250,7 +251,7 @@ class Undescribed(Analysis):
         return Headline(f"{report.title.rstrip('.')}.")
 
     def picture(self, report: Report) -> Picture:
-        """Return the type of chart that the report asks for, or a table if it asks for none."""
+        """Return the type of chart that `report.picture` names, or a plain table if it names no known chart."""
         drawn = {"ratios": Picture.FOREST, "differences": Picture.FOREST, "curves": Picture.CURVES}
         return (drawn | {"importance": Picture.BARS}).get(report.picture, Picture.TABLE)
 

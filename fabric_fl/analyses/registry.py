@@ -31,12 +31,12 @@ def analysis_class(kind: str) -> type[Analysis]:
 
 
 def analysis_of(kind: str, options: str | Mapping[str, Any], terms: DataSpec) -> Analysis | None:
-    """Return the `Analysis` that describes a model in words; None if the model is not an analysis.
+    """Return the `Analysis` that describes a task's statistical analysis in words; None for other kinds of model.
 
     Args:
-        kind: The kind of model.
-        options: Its options: the `architecture` in a task's record, or the `model` of a plan.
-        terms: The task's terms.
+        kind: The kind of model, such as "logistic".
+        options: The analysis's options, as JSON text or a mapping.
+        terms: The task's data specification, which includes its schema and analysis plan.
     """
     from fabric_fl.analyses.presentation import Analysis, Undescribed
 
@@ -80,12 +80,15 @@ def _added_class(kind: str) -> type[Study] | None:
 
 
 def study_class(kind: str, *, first: bool = False) -> type[Study]:
-    """Return the `Study` class of a built-in kind; with `first`, that of its first-generation tasks."""
+    """Return the `Study` class that computes a built-in kind of analysis, such as "logistic".
+
+    With `first`, the result is the original implementation, which old tasks without a version number use.
+    """
     return analysis_class(kind).computed_by({} if first else None)
 
 
 def as_study(made: Any) -> type[Study] | None:
-    """Return the object that a package registers for a kind if it is a `Study` class, else None."""
+    """Return `made`, the object that a plug-in registers, if it is a subclass of `Study`; otherwise None."""
     from fabric_fl.analyses.computation import Study
 
     return made if isinstance(made, type) and issubclass(made, Study) else None
@@ -105,10 +108,10 @@ def new_study(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
 
 
 def read_study(kind: str, architecture: str, terms: DataSpec) -> Study:
-    """Return the study that a task's record describes.
+    """Return the `Study` that computes an analysis, from its kind and its options as JSON text (`architecture`).
 
     Raises:
-        StudyError: There is no such study, or it does not fit the schema.
+        StudyError: The kind or the options are invalid, or do not match the schema.
         AddedKindError: The kind of analysis comes from a plug-in that is not installed here.
     """
     try:

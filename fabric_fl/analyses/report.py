@@ -49,13 +49,13 @@ class Report:
     findings: Findings | None = None
 
     def to_csv(self) -> str:
-        """Return the records with all digits, as `fabric-fl results TASK --format csv` writes them."""
+        """Return the result's rows, unrounded, as the CSV text that `fabric-fl results TASK --format csv` writes."""
         names = list(self.records[0]) if self.records else []
         lines = [csv_line(*names), *(csv_line(*row.values()) for row in self.records)]
         return "".join(lines).replace("\r\n", "\n")
 
     def frame(self) -> Any:
-        """Return the records as a pandas DataFrame, with title, facts and notes in its `attrs`.
+        """Return the result's unrounded rows as a pandas DataFrame, with title, statistics and notes in its `attrs`.
 
         Raises:
             StudyError: pandas is not installed.
@@ -84,7 +84,7 @@ def equals_p(p: float, decimals: int = 3) -> str:
 
 
 def ratio(value: float) -> str:
-    """Return a ratio with three decimals, or with none from 100 on."""
+    """Format a ratio, such as an odds ratio, with three decimals, or as a whole number if it is 100 or more."""
     return f"{value:.3f}" if value < 100 else f"{value:,.0f}"
 
 

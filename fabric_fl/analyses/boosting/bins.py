@@ -53,7 +53,7 @@ class Feature:
         return np.where(values == missing_in(values), 0, 1 + places)
 
     def limit(self, last: int) -> float:
-        """Return the split threshold, in the column's unit, that separates bins up to `last` from higher bins."""
+        """Return the threshold, in the column's unit, of a tree split that sends histogram bins 0 to `last` left."""
         if not isinstance(self.column, Number):
             return last - 0.5
         low, high = self.column.bounds

@@ -102,7 +102,10 @@ class Trees(Study):
     can_count_flow = True
 
     def _read(self, options: Options) -> None:
-        """Read the boosting options: number of trees, depth, learning rate, penalty, bins, columns and `strict`."""
+        """Read the boosting options: number of trees, depth, learning rate, penalty, bins, columns and `strict`.
+
+        With `strict`, similar records are replaced by their group's mean, so that no sum can reveal a single record.
+        """
         self.trees = options.whole("trees", 50, 1, 1000)
         self.depth = options.whole("depth", 2, 1, 8)
         self.rate = options.number("rate", 0.3, 1e-4, 1)
@@ -173,7 +176,8 @@ class Trees(Study):
     def secrets(self) -> int:
         """Return how many secret random bytes an organisation needs to encode its histograms and counts for one round.
 
-        The bytes randomise the base-256 digits of each total without changing its value; see `encoding.py`.
+        Each sum is sent as base-256 digits, and the bytes are random carries between neighbouring digits. They leave
+        its value unchanged, but keep the summed digits from revealing how it is divided among the organisations.
         """
         return self._own_totals_count * (self.width - 1)
 
@@ -189,10 +193,10 @@ class Trees(Study):
         )
 
     def written(self, model: Model) -> tuple[Ensemble, Integers]:
-        """Decode a committed model into the trees grown before its round, and that round's summed histograms.
+        """Decode a committed model into the trees grown before its round, and that round's summed gradient histograms.
 
         Raises:
-            StudyError: The organisations wrote different trees (FL-MODEL-TREES).
+            StudyError: The organisations' updates held different or invalid copies of the trees (FL-MODEL-TREES).
         """
         border = _GROWN_WIDTH * self._grown_count
         totals = encoding.totals(model[:border], self.organisations, _GROWN_WIDTH)
@@ -212,12 +216,15 @@ class Trees(Study):
         """Return a committed model's trees, grown by one level from its histograms; no trees if `model` is None.
 
         Raises:
-            StudyError: The organisations wrote different trees (FL-MODEL-TREES).
+            StudyError: The organisations' updates held different copies of the trees so far (FL-MODEL-TREES).
         """
         return self._empty_ensemble if model is None else self._grow(*self.written(model))
 
     def follows(self, before: Model | None, model: Model) -> bool:
-        """Return whether the trees stored in `model` are those that the previous round's model `before` yields."""
+        """Return whether the trees in `model` equal those of the previous model, `before`, grown by one level.
+
+        The audit uses this to confirm that the splits were chosen correctly from the summed histograms.
+        """
         try:
             return self.written(model)[0] == self.grown(before)
         except StudyError:
@@ -267,12 +274,15 @@ class Trees(Study):
         )
 
     def _leaf_value(self, gradient: int, hessian: int) -> int:
-        """Return a leaf's value, `-rate * gradient / (hessian + penalty)`, in steps of 2^-20."""
+        """Return a leaf's value, `-rate * gradient / (hessian + penalty)`, in fixed point with 20 fractional bits."""
         return round(-self.rate * gradient / (hessian + self.penalty * 2.0**BITS) * float(1 << BITS))
 
     @property
     def start(self) -> int:
-        """Return the initial prediction in steps of 2^-20: the overall log-odds, or 0 for a standardised number."""
+        """Return the prediction before the first tree, in fixed point with 20 fractional bits.
+
+        It is the overall log-odds of a yes-no outcome, and 0 for a numeric outcome, which is standardised.
+        """
         if isinstance(self.target, Number):
             return 0
         _, no, yes = (self.terms.counts or {self.target.name: (0, 1, 1)})[self.target.name]
@@ -305,7 +315,10 @@ class Trees(Study):
         return np.asarray((code > 0) & (binned[feature, records] > last), np.int64)
 
     def margins(self, grown: Ensemble, binned: Integers, first: int = 0, until: int | None = None) -> Integers:
-        """Return each record's sum of leaf values over the trees from `first` to `until`, in steps of 2^-20."""
+        """Return each record's summed leaf values over the trees `first` to `until - 1`, by default over all trees.
+
+        The sums are in fixed point with 20 fractional bits.
+        """
         sums = np.zeros(binned.shape[1], np.int64)
         for tree in range(first, self.trees if until is None else until):
             sums += grown.leaves[tree, self.paths(grown.splits[tree], binned, self.depth)]
@@ -344,9 +357,10 @@ class Trees(Study):
         return merge_small_bins(sums, self.terms.schema.least)
 
     def _counted_nodes(self, splits: Integers, binned: Integers, depth: int) -> Integers:
-        """Return the tree node in whose histogram each record is counted.
+        """Return the index of the tree node at `depth` to whose gradient histogram each record is added.
 
-        If a split leaves too few of the organisation's records on one side, they are counted on the other side.
+        Records follow the tree's splits, except that a child node with fewer of this organisation's records than the
+        minimum cell size passes them to its sibling. So no histogram describes only a few people.
         """
         node = np.zeros(binned.shape[1], np.int64)
         records, least = np.arange(binned.shape[1]), self.terms.schema.least
@@ -358,9 +372,9 @@ class Trees(Study):
         return node
 
     def totals(self, table: Table, before: Model | None = None) -> Integers:
-        """Return an organisation's update: the trees so far, its histograms for the next tree level, and its counts.
+        """Return an organisation's update: the trees so far, and its gradient histograms for the next tree level.
 
-        The counts are those of available, excluded and analysed people.
+        Its counts of available, excluded and analysed people come last. `before` is the previous committed model.
         """
         grown = self.grown(before)
         if self._own is None or self._own.table is not table:
@@ -377,7 +391,11 @@ class Trees(Study):
         return np.concatenate([grown.numbers(), histograms.reshape(-1), np.array(self.flow_totals(), np.int64)])
 
     def _local_feature_importance(self, binned: Integers, outcomes: Float64) -> Float64:
-        """Return each feature's importance, from a few trees that the organisation grows locally and never sends."""
+        """Return each feature's importance, from a few trees that the organisation grows locally and never sends.
+
+        An importance is the square root of the feature's proportion of the total gain. It weights the feature when
+        similar records are grouped for microaggregation.
+        """
         fields = {name: value for name, value in self.fields.items() if name not in ("strict", FLOW)}
         local = Trees(self.kind, fields | {"organisations": 1, "trees": _IMPORTANCE_TREES}, without_privacy(self.terms))
         grown, margins = local._empty_ensemble, np.full(len(outcomes), self.start, np.int64)
@@ -389,9 +407,11 @@ class Trees(Study):
         return np.asarray(np.sqrt(grown.gains / max(1.0, float(grown.gains.sum()))), np.float64)
 
     def digits(self, totals: Integers, secret: Secret | None) -> Float64:
-        """Encode an organisation's update as base-256 digits: the trees, then the histograms.
+        """Encode an organisation's update as base-256 digits, which federated averaging can add exactly.
 
-        Only the histograms' digits are randomised with `secret`; the trees are the same for all organisations.
+        The update starts with the trees so far, which all organisations send identically, followed by this
+        organisation's histograms and counts. `secret` holds random carries between the digits of the latter. They leave
+        each value unchanged, but keep the summed digits from revealing how a sum is divided among the organisations.
         """
         grown, own = totals[: self._grown_count], totals[self._grown_count :]
         hidden = None if secret is None else secret.reshape(len(own), -1)
@@ -478,7 +498,7 @@ def _gradient_hessian_count(side: Integers) -> tuple[int, int, int]:
 
 
 def trees_mismatch_error() -> StudyError:
-    """Return the error for a round in which the organisations' updates did not all repeat the same trees."""
+    """Return the error for a round in which the organisations' updates held different copies of the trees so far."""
     return StudyError(
         "the organisations did not write the same trees",
         code="FL-MODEL-TREES",

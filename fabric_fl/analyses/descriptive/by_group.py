@@ -72,7 +72,7 @@ class Groups(MultiRoundStudy):
         self.fields |= {"v": self.version, "columns": names, "by": by.name}
 
     def check(self) -> None:
-        """Do nothing, because a Table 1 needs no minimum number of outcomes in the initial counts."""
+        """Do nothing: unlike a regression, a table of characteristics by group needs no minimum number of outcomes."""
 
     @property
     def columns_read(self) -> tuple[str, ...]:
@@ -94,7 +94,10 @@ class Groups(MultiRoundStudy):
 
     @property
     def _group_count_totals(self) -> int:
-        """Return how many first-round totals count people: one per group, and one per variable within each group."""
+        """Return how many counts of people the first round sends: one per group, and one per variable in each group.
+
+        A group is a level of the column by which Table 1 is split. Histogram counts are not included.
+        """
         return levels(self.by) * (len(self.values) + 1)
 
     @property
@@ -115,9 +118,10 @@ class Groups(MultiRoundStudy):
         return max(self._totals_per_round)
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the progress that every organisation must repeat in its update, given the previous round's model.
+        """Return the vector that carries Table 1's progress into the round after the committed model `before`.
 
-        It consists of the phase (counting, adding or ranking) and the combined totals of the finished phases.
+        It says whether that round collects counts, sums or ranks, and holds the earlier rounds' results over all
+        organisations. Every organisation puts an identical copy into its update.
         """
         if before is None:
             return np.zeros(self.length)
@@ -143,7 +147,11 @@ class Groups(MultiRoundStudy):
         return of_enough_people(records) if self.version >= OF_PATIENTS else records
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's update: the shared state, followed by its counts, sums or ranks."""
+        """Return an organisation's update for Table 1: counts in round 1, sums in round 2, and rank sums in round 3.
+
+        The update starts with a copy of the earlier rounds' sums over all organisations, read from the previous
+        committed model, `before`.
+        """
         shared_state, plan = self.expected_state(before), self.terms.plan
         if self.version >= OF_PATIENTS:
             table = one_per_patient(table, self.by.name, None if plan is None else plan.model.get("time"))
@@ -176,7 +184,10 @@ class Groups(MultiRoundStudy):
         ]
 
     def _first_round_counts(self, table: Table) -> encoding.Integers:
-        """Return an organisation's rounded counts of people per group, per variable and group, and per bin."""
+        """Return an organisation's rounded counts of people for Table 1: per group, and per variable in each group.
+
+        Newer tasks add a histogram of each numeric column, and a flag that says whether a person has several records.
+        """
         people, counts = self._people_counter(table), list[int]()
         for number, group in enumerate(self._group_masks(table)):
             label = f"{self.by.name} {number}"
@@ -276,7 +287,11 @@ class Groups(MultiRoundStudy):
         return np.concatenate([moments.reshape(-1), counts.reshape(-1), cells.reshape(-1)])
 
     def _combined_histograms(self, shared_state: Float64) -> Float64:
-        """Return all organisations' summed histogram counts from the shared state, `[numbers, groups, CELLS]`."""
+        """Return the histogram of each numeric column in each group, summed over all organisations.
+
+        The shape is `[numeric columns, groups, CELLS]`. The counts are read from `shared_state`, the vector that
+        carries earlier rounds' sums.
+        """
         count = len(self.numbers) * levels(self.by) * CELLS
         return shared_state[len(shared_state) - count :].reshape(len(self.numbers), levels(self.by), CELLS)
 
@@ -317,7 +332,10 @@ class Groups(MultiRoundStudy):
         return table1(described, self.flow(model, sum(described.sizes)))
 
     def _table_totals(self, shared_state: Float64, combined: encoding.Integers) -> Table1Totals:
-        """Return the combined totals of all three rounds."""
+        """Decode the counts, moments, histograms and rank sums over all organisations from which Table 1 is built.
+
+        `shared_state` holds the sums of the first two federated rounds, and `combined` the rank sums of the third.
+        """
         groups, numbers = levels(self.by), len(self.numbers)
         counted = GroupCounts.of(shared_state[1 : 1 + self._group_count_totals].astype(np.int64).astype(object))
         reader = Reader(shared_state[1 + self._totals_per_round[0] :])

@@ -18,7 +18,7 @@ _PEOPLE_PER_CELL = 20  # unless that gives fewer than the minimum of cells
 
 
 def first_ends(terms: DataSpec, column: Number) -> list[int]:
-    """Return the boundaries of histogram cells that divide a numeric column's people into about equal numbers.
+    """Return histogram bin boundaries for a numeric column, such that the bins have about equally many people.
 
     They are estimated from the equal-width histogram that was counted before the task. `next_ends` refines them.
     """
@@ -28,13 +28,13 @@ def first_ends(terms: DataSpec, column: Number) -> list[int]:
 
 
 def next_ends(ends: Sequence[int], people: Sequence[int]) -> list[int]:
-    """Refine a histogram's boundaries into at most `CELLS` cells with about equally many people.
+    """Return new boundaries for a histogram, so that its bins (at most `CELLS`) have about equally many people.
 
-    A value that many people have gets its own cell, and so do the empty ranges below and above all people's values.
+    A value that many people have gets its own bin, and so do the empty ranges below and above all people's values.
 
     Args:
-        ends: Ends of the cells that were counted.
-        people: Number of people in each of these cells.
+        ends: Boundaries of the current bins, ascending.
+        people: Number of people in each current bin.
     """
     below = [0, *accumulate(people[: len(ends) - 1])]
     if not below[-1]:

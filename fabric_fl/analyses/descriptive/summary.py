@@ -52,7 +52,7 @@ class Description(MultiRoundStudy):
         self.fields |= {"v": VERSION, "columns": names}
 
     def check(self) -> None:
-        """Do nothing, because summary statistics need no minimum number of outcomes in the initial counts."""
+        """Do nothing: unlike a regression, summary statistics need no minimum number of outcomes."""
 
     @property
     def left_out(self) -> str:
@@ -72,7 +72,7 @@ class Description(MultiRoundStudy):
 
     @property
     def length(self) -> int:
-        """Return the length of the shared state, which holds the first round's counts."""
+        """Return the length of the vector that carries the first round's summed counts of people into round 2."""
         return 1 + self.design.groups + len(self.columns) + 2 * len(self._column_index_pairs)
 
     @property
@@ -82,11 +82,15 @@ class Description(MultiRoundStudy):
         return max(self.length, count * (count + 1) + 2 * count * count)
 
     def usable(self, table: Table) -> Table:
-        """Return all records, if there are enough of them."""
+        """Return the whole table, or an empty one if it has fewer records than the minimum cell size."""
         return table if len(table) >= self.terms.schema.least else table.take(np.zeros(len(table), np.bool_))
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's update: the shared state, followed by its counts or sums."""
+        """Return an organisation's update: counts of people in round 1, then its variables' sums and products.
+
+        The update starts with a copy of round 1's counts over all organisations, or with zeros in round 1. `before` is
+        the previous round's committed model.
+        """
         shared_state = self.expected_state(before)
         return self.pack_update(
             shared_state,
@@ -113,7 +117,7 @@ class Description(MultiRoundStudy):
         return [table.given(column.name) for column in self.columns]
 
     def counted(self, shared_state: Float64) -> SummaryCounts:
-        """Decode the first round's counts, and decide which sums may be published."""
+        """Decode round 1's summed counts, and decide which statistics cover enough people to be published."""
         reader, least = Reader(shared_state.astype(np.int64)), self.terms.schema.least
         records = int(reader.take(1)[0])
         verdicts = self.design.select(reader.take(self.design.groups), least)
@@ -158,7 +162,7 @@ class Description(MultiRoundStudy):
         )
 
     def _means(self, table: Table) -> Float64:
-        """Return the organisation's mean of each variable."""
+        """Return the mean of each scaled numeric column and level indicator in `table`, ignoring missing values."""
         total, number = np.zeros(len(self.design)), np.zeros(len(self.design))
         for rows in chunk_slices(len(table)):
             given = np.column_stack([mask[rows] for mask in self._non_missing_masks(table)])[

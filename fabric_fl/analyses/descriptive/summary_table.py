@@ -107,11 +107,13 @@ def _records(counts: SummaryCounts, numbers: Float64) -> Iterator[dict[str, Any]
 
 
 def summed_rows(counts: SummaryCounts) -> list[dict[str, Any]]:
-    """Return where each row of the summary table finds its totals, so that a browser can recompute the row.
+    """Return, for each row of the summary table, where a browser script finds the sums from which to recompute it.
 
-    In each dict, `place` is the index of the row's variable, and `sign` is -1 if that variable indicates the other of
-    two levels. `gap` is the index of the column's count of missing values, if needed. The largest level of a category
-    has no variable: its proportion is 1 minus the proportions of the other levels, whose indices are in `base`.
+    Each dict has the row's name (`term`) and its column's scaling (`center`, `scale`). `place` is the index of the
+    row's variable among the summed variables, and `sign` is -1 if that variable indicates the opposite level of a
+    two-level column. `gap` is the index of the column's count of missing values, or None if that is not needed. The
+    largest level of a category has no variable: its proportion is 1 minus those of the other levels, whose indices are
+    in `base`.
     """
     rows: list[dict[str, Any]] = []
     for index, column in enumerate(counts.columns):
@@ -148,7 +150,10 @@ def _why_suppressed(counts: SummaryCounts, name: str) -> str:
 
 
 def _levels(column: Column) -> tuple[int | None, ...]:
-    """Return a column's levels that get a row in the summary table: None for a number, yes for yes-no, else all."""
+    """Return the level indices of a column's rows in the summary table.
+
+    A categorical column has a row for every level, a yes-no column only `(1,)` for yes, and a numeric column `(None,)`.
+    """
     if isinstance(column, Number):
         return (None,)
     return (1,) if isinstance(column, YesNo) else tuple(range(levels(column)))

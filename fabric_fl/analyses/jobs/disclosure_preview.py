@@ -77,13 +77,16 @@ def name_of(task: TrainingTask) -> str:
 def select_records(
     task: TrainingTask, table: OwnTable, private: Path, studies: DifferencingGuard | None = None
 ) -> SelectedRecords:
-    """Return the records that an organisation would contribute to an analysis, or those with which it began.
+    """Return the records that an organisation contributes to an analysis, with notices about what they may disclose.
+
+    If the analysis has already begun, the same records are selected as at its start.
 
     Raises:
-        DataError: The table does not fit, or has changed since the study began (FL-DATA-CHANGED), or would differ from
-            an earlier study in a few patients (FL-DATA-EARLIER).
-        TableError: A question about the table is unanswered, or its answer rules the table out.
-        SamePatientsError: The data manager has to say whether the table holds patients of another population.
+        DataError: The table does not match the schema, or has changed since the analysis began (FL-DATA-CHANGED), or
+            differs from an earlier analysis's in so few patients that a comparison could expose them (FL-DATA-EARLIER).
+        TableError: The table's owner has not answered a question about it, or the answer shows that it is unsuitable.
+        SamePatientsError: The data manager must first say whether the table holds patients whom earlier analyses
+            covered under another population's name.
     """
     study, studies = study_of(task), studies or DifferencingGuard(private)
     schema, columns = study.terms.schema, _columns(study)
@@ -154,7 +157,7 @@ def table_changed_error() -> DataError:
 
 
 def _columns(study: Study) -> tuple[str, ...]:
-    """Return all columns that a study reads, in the schema's order."""
+    """Return the names of all table columns that an analysis uses, with any outcome and time, in schema order."""
     read = {*study.columns_read, study.fields.get("time"), *study.required}
     if "columns" not in study.fields or study.kind != "summary" or study.target.name in study.fields["columns"]:
         read.add(study.target.name)
@@ -166,8 +169,8 @@ def _apply_differencing_guard(
 ) -> tuple[Table, RecordChoice]:
     """Return the table without records that a differencing attack could expose, and the reason for excluding them.
 
-    A differencing attack subtracts the totals of two analyses that differ in only a few patients. The reason is the
-    first `RecordChoice` that the guard made.
+    A differencing attack subtracts the totals of two analyses that differ in only a few patients. The check is repeated
+    until it excludes nothing more, and the returned `RecordChoice` is that of the first pass.
     """
     first: RecordChoice | None = None
     while True:  # Repeat, because one exclusion can make the analysis exclude further records.
@@ -249,7 +252,10 @@ def _why_excluded(study: Study, choice: RecordChoice | None, count: int) -> str:
 
 
 def _differencing_exclusion_notice(choice: RecordChoice | None) -> str:
-    """Return a notice that names the earlier analysis because of which records are excluded; "" if none are."""
+    """Return a notice that says why records were excluded to prevent a differencing attack; "" if none were.
+
+    Such an attack subtracts the totals of an earlier analysis whose records differ in only a few patients.
+    """
     if choice is None:
         return ""
     return choice.why + " `--corrections wait` uses the earlier values instead." * bool(choice.corrected)
@@ -286,7 +292,10 @@ def _uniqueness_warning(unique: int, categorical: Sequence[str], study: Study) -
 def _newcomer_warnings(
     task: TrainingTask, records: Table, read: RecordHashes, categorical: Sequence[str], studies: DifferencingGuard
 ) -> Iterator[str]:
-    """Yield a warning about levels that only one or two new patients have, whom differencing could expose."""
+    """Yield a warning if only one or two of the patients added since the last analysis have some category level.
+
+    Subtracting the earlier analysis's published totals could then reveal those patients' other values.
+    """
     earlier = studies.newest(name_of(task))
     if earlier is None or not len(read):
         return

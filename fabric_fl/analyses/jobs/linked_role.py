@@ -73,9 +73,9 @@ class LinkedRole:
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """Return `{"exchanges:Post": n}` while n parties have yet to post their messages for this protocol step.
+        """Return how many parties have yet to post their messages for this protocol step; {} if none has.
 
-        The result is empty if no party is awaited.
+        The count is keyed by the chaincode function that they must call, as in `{"exchanges:Post": 2}`.
         """
         return {"exchanges:Post": self._missing} if self._missing else {}
 
@@ -134,7 +134,10 @@ class LinkedRole:
         return acted
 
     def _begin(self, round_: Round) -> bool:
-        """Start a round's multi-party computation; return False if the masking keys are not available."""
+        """Start a round's secure multi-party computation; return False if the parties' masking keys are not yet known.
+
+        If the result was already computed before a restart, it is published instead.
+        """
         masking = self._masked.members()
         if masking is None:
             return False
@@ -161,9 +164,10 @@ class LinkedRole:
         return self._read[0]
 
     def _post(self, round_: Round, exchange: Exchange, answer: Exchanged) -> Exchanged:
-        """Post the digests of this party's messages for a protocol step on the ledger, then store the messages.
+        """Post the digests of this party's messages for one protocol step on the ledger, and store the messages.
 
-        After a restart, the digests must match those that were posted before.
+        `answer` is what the ledger holds for the step so far, and the result is its updated version. If this party
+        already posted before a restart, the digests must be the same.
         """
         part, me = self._part, self._part.msp_id
         written = {name: np.ascontiguousarray(numbers.astype("<u8")) for name, numbers in exchange.written.items()}
@@ -191,7 +195,10 @@ class LinkedRole:
         return answer if before is not None else part.ledger.exchange(round_.task, round_.number, exchange.number)
 
     def _receive_and_advance(self, round_: Round, exchange: Exchange, answer: Exchanged) -> None:
-        """Fetch this party's messages of a protocol step, then advance to the next step or publish the result."""
+        """Download the other parties' messages for one step of the secure computation, and compute the next step.
+
+        After the last step, this party's update is saved locally and published on the ledger.
+        """
         names = party_order(round_)
         digests = {name: digest for record in answer.records for name, digest in record.digests.items()}
         sizes = {name: size for record in answer.records for name, size in record.sizes.items()}
@@ -219,7 +226,10 @@ class LinkedRole:
     # ---------------------------------------------------------------- the result
 
     def _journal_update(self, round_: Round, outcome: Outcome) -> None:
-        """Write this party's share of the result into the local journal before it is published on the ledger."""
+        """Save this party's update in the local journal, so that it can still be published after a restart.
+
+        The update holds the party's messages that revealed the regression's sums, and any fitted coefficients.
+        """
         part = self._part
         tensors = [(name, outcome.pieces[name].view(np.int64)) for name in sorted(outcome.pieces)]
         if outcome.beta is not None:

@@ -103,7 +103,7 @@ class LinkedTrainer:
         return holder_input
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Raise `ModelError`, because only the four parties together can compute the result."""
+        """Raise `ModelError`: a vertical federated regression is computed jointly, and has no local training step."""
         raise ModelError(f"no organisation can train its own model for {task.id}", code="FL-MODEL-KIND")
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
@@ -114,14 +114,14 @@ class LinkedTrainer:
         """Do nothing, because this trainer holds no resources."""
 
     def _taking_part(self, task: TrainingTask, records: Table) -> Table:
-        """Return the records that the linked analysis may use, and record them in the organisation's analysis history.
+        """Return the records that a vertical federated regression may use, and note locally which patients it reads.
 
-        Records are excluded if comparing this analysis with an earlier one could expose them. A task that has
-        already begun gets the records with which it began.
+        Records are excluded if comparing this analysis with an earlier one could expose them. A task that has already
+        begun gets the same records as at its start.
 
         Raises:
-            DataError: The table has changed since the task began (FL-DATA-CHANGED), or differs too little from that of
-                an earlier study (FL-DATA-EARLIER).
+            DataError: The table has changed since the task began (FL-DATA-CHANGED), or differs from an earlier
+                analysis's table in so few patients that a comparison could expose them (FL-DATA-EARLIER).
         """
         study, least = name_of(task), records.schema.least
         read = RecordHashes.of_table(self._studies.hasher, records, [column.name for column in records.schema.columns])
@@ -144,7 +144,10 @@ class LinkedTrainer:
         return records.take(choice.taken)
 
     def _require_same(self, task: TrainingTask, holder_input: HolderInput) -> None:
-        """Reject records that differ from those with which the task began, regardless of their order."""
+        """Raise `DataError` if the organisation's records differ from those with which the task began.
+
+        The first call saves a digest of the records, which does not depend on their order.
+        """
         rows = np.ascontiguousarray(holder_input.columns.T.astype("<u8"))
         records = sorted(repr((keys, row.tobytes())) for keys, row in zip(holder_input.keys, rows, strict=True))
         digest = hashlib.sha256("\n".join(records).encode()).hexdigest()
@@ -163,10 +166,10 @@ def _linked_design(task: TrainingTask) -> LinkedDesign:
 
 
 def describe_linked(request: ModelRequest) -> ModelDescription:
-    """Return the model description, with an all-zero initial model, for a linked regression in a task file.
+    """Return the model kind, options and all-zero initial model for the vertical federated regression in a task file.
 
     Raises:
-        StudyError: The regression's options do not fit the schema.
+        StudyError: The task file does not say who holds each column, or the options do not match the schema.
     """
     if request.terms is None or request.terms.crossing is None:
         raise StudyError("the task file does not say which organisation holds each column", code="FL-TASK-CROSSING")

@@ -27,10 +27,10 @@ from hlf.osutil.strictyaml import Field
 
 
 def describe_study(request: ModelRequest) -> ModelDescription:
-    """Return the model description for an analysis in a task file, after checking any initial counts.
+    """Return the model kind, options, initial model and number of rounds for the analysis that a task file requests.
 
     Raises:
-        StudyError: The study does not fit the schema, or too few people were counted for it.
+        StudyError: The options do not match the schema, or the counts taken before the task show too few people.
     """
     if request.terms is None:
         raise StudyError(
@@ -57,10 +57,13 @@ def requested_study(kind: str, options: Mapping[str, Any], terms: DataSpec, orga
 
 
 def describe_again(task: Task, organisations: int) -> ModelDescription:
-    """Return the model description for running a task's analysis again, with the given number of organisations.
+    """Return the model kind, options and initial model for a new task that repeats the analysis of `task`.
+
+    `organisations` is the number of organisations that take part in the repetition.
 
     Raises:
-        StudyError: The task is, or may be, from an earlier version that did not record which patients it read.
+        StudyError: The task may date from a release that did not record which patients it read, so that new patients
+            cannot be recognised.
     """
     options = {**json.loads(task.model.architecture), "organisations": organisations}
     terms = DataSpec.from_text(task.data or "")
@@ -82,7 +85,7 @@ def describe_again(task: Task, organisations: int) -> ModelDescription:
 
 
 def _initial_model(study: Study) -> ModelBlob:
-    """Return an analysis's initial model: a single vector of zeros, with room for its encoded totals."""
+    """Return an analysis's initial model: a vector of zeros as long as the encoded sums that organisations send."""
     return ModelBlob(Tensors.in_order([("sums", np.zeros(study.size, np.float32))]))
 
 
@@ -106,7 +109,7 @@ def study_of(task: TrainingTask) -> Study:
 
 
 def numbers_of(model: ModelBlob) -> Model | None:
-    """Return an analysis's model as a flat vector; None for the initial model, which is all zeros."""
+    """Return the encoded sums in an analysis's model as a flat vector; None for the all-zero initial model."""
     numbers = model.tensors.flat()
     return numbers if numbers.any() else None
 
@@ -138,7 +141,7 @@ def study_needs(task: TrainingTask) -> tuple[str, ...]:
 
 
 def study_reads(task: TrainingTask) -> tuple[str, ...]:
-    """Return the columns that a prediction reads. A new record has no outcome or follow-up time yet."""
+    """Return the names of the input columns with which a task's model predicts the outcome of a new record."""
     study = study_of(task)
     return tuple(dict.fromkeys((*study.columns_read, *study.needed)))
 
@@ -184,7 +187,10 @@ def has_planned_options(task: Task, options: Mapping[str, Any], terms: DataSpec)
 
 
 def _without_version(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an analysis's options without `v` and the participant flow flag, which only select its implementation."""
+    """Return an analysis's options without the two that only select a version of its implementation.
+
+    These are the version number `v`, and the flag for counting available, excluded and analysed people.
+    """
     return {name: value for name, value in fields.items() if name not in ("v", FLOW)}
 
 

@@ -51,30 +51,33 @@ class SumsTrainer:
         self._logged_notices: set[str] = set()
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Check that the trainer's data is a table that fits the analysis and is unchanged since the task began."""
+        """Raise an error unless the organisation's table suits the analysis and `model` has the expected length.
+
+        The table must also still supply the records with which the task began.
+        """
         study, _, _ = self._records(task)
         if model.tensors.size != study.size:
             raise ModelError("the model does not have the totals of its analysis", code="FL-MODEL-SHAPE")
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """Return 1: all organisations' sums weigh the same."""
+        """Return 1 as the weight of this organisation's update, so that averaging treats all organisations equally."""
         return 1
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
-        """Return a number that identifies the state of the organisation's table, to detect differencing attacks.
+        """Return a version number of the organisation's table, which rises when enough patients are new or changed.
 
-        Such an attack subtracts the totals of two analyses whose tables differ in a few patients. The number
-        increases when enough patients are new or have new values; see `DifferencingGuard.number`.
+        The number helps to detect differencing attacks, which subtract the totals of two analyses whose tables differ
+        in only a few patients; see `DifferencingGuard.number`.
         """
         part = self._selected_records(task)
         studies = self._studies.about(part.patients)
         return studies.number(name_of(task), part.read, part.study.terms.schema.least, tables)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Compute the organisation's totals for this round, and return them encoded as a model update.
+        """Compute the organisation's sums over its records for this round, and return them encoded as a model update.
 
-        Like any update, the result is the initial minus the final weights. Here the final weights are the base-256
-        digits of the totals.
+        An update is the starting weights minus the trained weights. Here the base-256 digits of the sums take the place
+        of the trained weights, so federated averaging yields the mean of all organisations' digits.
         """
         self.check(task, model)
         self._begin(task)
@@ -130,7 +133,7 @@ class SumsTrainer:
         """Do nothing, because this trainer holds no resources."""
 
     def _records(self, task: TrainingTask) -> tuple[Study, Table, Table | None]:
-        """Return the study, the records that take part in it, and those that are held out."""
+        """Return a task's `Study`, this organisation's analysed records, and its held-out records, if any."""
         part = self._selected_records(task)
         return part.study, part.records, part.held_out
 
@@ -163,10 +166,10 @@ class SumsTrainer:
                 self._record_in_history(task, compare=False)
 
     def _record_in_history(self, task: TrainingTask, *, compare: bool = True) -> bool:
-        """Record in the organisation's analysis history which patients this analysis reads.
+        """Note in the organisation's local history which patients this analysis reads; return whether that succeeded.
 
-        Return False if the records must be chosen again, because another analysis has begun since they were chosen.
-        That is checked only with `compare`.
+        If `compare` is true and another analysis has begun since the records were selected, the result is False, and
+        the caller must select them again.
         """
         part = self._selected_records(task)
         assert self.table is not None

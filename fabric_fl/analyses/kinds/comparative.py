@@ -1,4 +1,4 @@
-"""The base class for regressions and survival analyses that words their results and checks their study design."""
+"""The base class that states regression and survival results in sentences, and checks the study design for bias."""
 
 from __future__ import annotations
 

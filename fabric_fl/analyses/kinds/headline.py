@@ -243,10 +243,11 @@ class _OneColumn:
         return f"The association between {as_words(self.column.name)} and {self._measure.subject()}"
 
     def _is_clear(self, second: float) -> bool:
-        """Return whether the planned test and a second test are jointly significant at a fifth of the usual level.
+        """Return whether the column's main p-value and `second`, combined, are below a fifth of the significance level.
 
-        Judging the second test by itself at 0.05 would add 5 false claims per 100 analyses. The joint test adds fewer
-        than 1.
+        `second` is the p-value of a further test, such as for an interaction or non-proportional hazards. The two are
+        combined in a chi-squared test with two degrees of freedom. Judging `second` by itself at 0.05 would add 5 false
+        claims per 100 analyses; the combined test adds fewer than 1.
         """
         chi_squared = sum(NormalDist().inv_cdf(max(p, 1e-300) / 2) ** 2 for p in (self.p, second))
         return math.exp(-chi_squared / 2) < self.wording.limit / 5

@@ -52,7 +52,10 @@ class Regression(ComparativeAnalysis):
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
-        """Return the `Study` class that computes the regression: the first-generation one if no version is given."""
+        """Return the `Study` class that computes a regression with the options `fields`; None means a new task.
+
+        Options without a version number `v` belong to an old task, and get the original implementation.
+        """
         return first.Regression if fields is not None and fields.get("v") is None else cls.study
 
     @cached_property

@@ -156,13 +156,19 @@ class Scale:
         return f"{abs(self._rounded(number)):,.{self.decimals}f}"
 
     def change(self, number: float) -> str:
-        """Return a difference: "8 fewer", "3.3 kg more", "no difference"."""
+        """Return a difference between two risks or means in words, such as "8 fewer" or "3.3 kg more".
+
+        A difference that rounds to 0 gives "no difference".
+        """
         if not self._rounded(number):
             return "no difference"
         return f"{self.digits(number)}{self.unit} {self.less if number < 0 else self.more}"
 
     def gap(self, comparison: Comparison) -> str:
-        """Return in words the difference of two groups' risks or means after rounding, as readers see them."""
+        """Return the difference between two groups' risks or means in words, such as "8 fewer".
+
+        Both values are rounded first, so that the difference agrees with the numbers that are printed beside it.
+        """
         first, second = (self._rounded(group.estimate.value) for group in comparison.groups)
         return self.change((second - first) / (self.base or 1))
 
@@ -180,7 +186,7 @@ class Scale:
         return between.join(f"{self.value(group.estimate.value)} {group_phrase(column, group)}" for group in groups)
 
     def _rounded(self, number: float) -> float:
-        """Return a mean rounded to the scale's decimals, or a risk as a rounded count per 100, 1,000 and so on."""
+        """Return a mean rounded for display, or a risk as a rounded number of people per 100, 1,000 and so on."""
         return round(number * (self.base or 1), self.decimals)
 
 

@@ -37,7 +37,11 @@ class Survival(ComparativeAnalysis):
 
     @classmethod
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
-        """Create the `Study` of a new survival task: weighted Kaplan-Meier curves, unless `v` or `step` is given."""
+        """Create the `Study` that computes a new survival task, by default with weighted Kaplan-Meier curves.
+
+        The option `v` selects an implementation by version number. The option `step`, a fixed length of the time steps,
+        selects the older curves that pool all organisations' records.
+        """
         if fields.get("v") is None and fields.get("step") is None:
             return weighted_km.WeightedCurves(kind, {**fields, "v": weighted_km.VERSION}, terms)
         if fields.get("v") in (lifetable.VERSION, weighted_km.VERSION):

@@ -64,7 +64,10 @@ class BoostedTrees(Analysis):
         yield COUNTED_TWICE
 
     def reveals(self) -> Iterator[str]:
-        """Yield a clause that says whether differences of the histograms can reveal single records."""
+        """Yield a clause that warns whether subtracting the trees' published histogram sums can reveal single records.
+
+        With the option `strict`, the clause says that it cannot.
+        """
         if self.fields.get("strict"):
             yield "however these are added and subtracted, they describe no small group of an organisation's records"
         else:

@@ -143,9 +143,9 @@ class Regression(Study):
         return table.take(in_large_groups(table, self.predictors.columns, kept))
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's likelihood sums at the coefficients of the previous model, `before`.
+        """Return an organisation's information matrix, score and other likelihood sums as fixed-point integers.
 
-        In the first round `before` is None.
+        They are computed at the coefficients of the previous committed model, `before`, which is None in round 1.
         """
         beta = None if before is None else self.fit(before).beta
         total, outcomes = self._sums(table, beta)
@@ -173,7 +173,7 @@ class Regression(Study):
 
     @property
     def count(self) -> int:
-        """Return how many totals an organisation sends."""
+        """Return how many numbers an organisation sends per round: information matrix, score and related sums."""
         linked, columns = self._predictor_count_with_link, len(self.predictors)
         robust = columns * (columns + 1) // 2 if self.robust else 0
         return linked * (linked + 1) // 2 + columns + linked + robust + _SCALARS
@@ -319,7 +319,10 @@ class Regression(Study):
         require_records(self.terms, [term for term in self.predictors.terms if term.factors], 1)
 
     def evaluate(self, model: Model) -> dict[str, float]:
-        """Return the loss and the size of the last round's coefficient step, computed from the model alone."""
+        """Return a committed regression's progress metrics: the last change in its coefficients, and the mean loss.
+
+        Both follow from the sums in the model, so no records are needed. The loss is omitted if it is unknown.
+        """
         fit = self.fit(model)
         metrics = {STEP: fit.step}
         if self.kind == LINEAR:

@@ -49,7 +49,7 @@ class Summary(Study):
         self.fields["columns"] = names
 
     def check(self) -> None:
-        """Accept any initial counts, because summary statistics need no minimum. Small groups are excluded later."""
+        """Do nothing: unlike a regression, summary statistics need no minimum number of outcomes."""
 
     def _factors(self) -> Iterator[Factor]:
         """Yield the variables to summarise: one per numeric column, per yes-no column and per level of a category."""
@@ -63,7 +63,7 @@ class Summary(Study):
 
     @property
     def count(self) -> int:
-        """Return how many totals an organisation sends."""
+        """Return how many numbers an organisation sends: a record count, and variables' counts, sums and products."""
         count = len(self.factors)
         return 1 + count * (count + 1) + 2 * count * count
 

@@ -65,7 +65,7 @@ class Survival(Study):
 
     @property
     def count(self) -> int:
-        """Return how many totals an organisation sends."""
+        """Return how many counts an organisation sends: events and censored records, for each group and time step."""
         return len(self.groups) * self.steps * 2
 
     def usable(self, table: Table) -> Table:
@@ -121,7 +121,7 @@ class Survival(Study):
         return Report(title, header, lines, list(_records(curves)), facts, tuple(notes), picture="curves")
 
     def curves(self, model: Model) -> list[Curve]:
-        """Return the curve of each group that has records."""
+        """Return the Kaplan-Meier curve of each non-empty group, from the event counts in a committed model."""
         return self.curves_of(self.counts(model))
 
     def curves_of(self, counts: Counts) -> list[Curve]:

@@ -37,7 +37,10 @@ def hashed(domain: str, *fields: str | int | bytes) -> bytes:
 
 
 def stream(key: bytes, label: str, shape: Shape) -> UInt64:
-    """Return a pseudorandom uint64 array of the given shape: the AES-CTR keystream S(key, label)."""
+    """Return a pseudorandom uint64 array of the given shape, from AES-CTR keyed by a hash of `key` and `label`.
+
+    The specification, docs/crossing-protocol.md, writes this keystream as S(key, label).
+    """
     cipher = Cipher(algorithms.AES(hashed("fl/cross/stream/v1", key, label)), modes.CTR(bytes(16))).encryptor()
     numbers = np.zeros(shape, "<u8")
     flat = numbers.reshape(-1).view(np.uint8)
@@ -93,7 +96,7 @@ class Exchange:
         return tuple(sorted(self._readers))
 
     def take(self, received: Received) -> None:
-        """Pass each received message to the callback that `expect` registered.
+        """Pass each message that was received in this protocol step to the callback registered for it with `expect`.
 
         Raises:
             MessageError: A message has the wrong size.
@@ -107,28 +110,33 @@ class Exchange:
             reader(message.reshape(shape))
 
     def write(self, name: str, numbers: UInt64) -> None:
-        """Queue a protocol message for this party to send.
+        """Queue a message of the secure computation, the array `numbers`, for this party to send.
 
-        `name` must end with the indices of the parties that send the message, such as "pairs.23".
+        `name` must end with a dot and the indices of the parties that send the message: "pairs.23" is sent by parties 2
+        and 3.
         """
         self.names.add(name)
         self.written[name] = numbers
 
     def expect(self, name: str, shape: Shape | None = None, reader: Callable[[UInt64], None] | None = None) -> None:
-        """Register another party's message, with a callback if this party reads it. -1 in `shape` allows any length."""
+        """Declare that another party sends the message `name` in this step of the secure computation.
+
+        If this party needs its content, `reader` is later called with the message reshaped to `shape`, in which -1
+        allows any length.
+        """
         self.names.add(name)
         if reader is not None and shape is not None:
             self._readers[name] = shape, reader
 
     def masked(self, label: str, party: int, name: str, shape: Shape) -> UInt64:
-        """Return the pseudorandom mask for a message, derived from the key that all parties except `party` hold."""
+        """Return a pseudorandom mask for the message `name`, which every party except `party` can compute."""
         return stream(self.keys[party], f"{label}/{self.number}/{name}", shape)
 
     def share_input(self, name: str, owner: int, shape: Shape, numbers: UInt64 | None) -> Parts:
-        """Secret-share a table that only its owner knows.
+        """Split an array that only the party `owner` knows into secret shares; other parties pass None as `numbers`.
 
         Returns:
-            The table's shares. The share with the owner's index is available after `take`.
+            This party's shares. The share at the index `owner` arrives when `take` processes the received messages.
         """
         full, parts = f"{name}.{owner}", Parts(4 * [None])
         for party in others(owner, self.me):
@@ -145,14 +153,14 @@ class Exchange:
     def share(
         self, name: str, authors: tuple[int, int], shape: Shape, numbers: Callable[[], UInt64], into: Parts
     ) -> None:
-        """Secret-share a table that two parties know, and add its shares to `into`.
+        """Split an array that two of the four parties know into secret shares, and add this party's to `into`.
 
         Args:
-            name: Name of the message, without its authors.
-            authors: The two parties that know the table, ascending.
-            shape: Shape of the table.
-            numbers: Function that returns the table. Only the authors call it.
-            into: Shares to add to, in place. They are complete after `take`.
+            name: Name of the protocol message; the indices of `authors` are appended to it.
+            authors: Indices of the two parties that know the array, ascending.
+            shape: Shape of the array.
+            numbers: Function that returns the array. Only the authors call it.
+            into: Shares to add to, in place. They are complete once `take` has processed the received messages.
         """
         first, last = others(*authors)
         full = f"{name}.{authors[0]}{authors[1]}"
@@ -176,11 +184,13 @@ class Exchange:
         Args:
             name: Name of the message, without the indices of the parties that send it.
             shape: Shape of the sum.
-            terms: Function that returns the terms from shares i and j. It is called only if this party holds both.
-            hidden: The party that does not learn the sum.
+            terms: Function that returns the summand that the two shares with the given indices contribute. It is called
+                only for pairs of shares that this party holds.
+            hidden: Index of the party that must not learn the sum; None if all may.
 
         Returns:
-            The sum, which is complete after `take`; nothing but zeros for the hidden party.
+            An array that holds the sum once `take` has processed the received messages. It stays all zeros for the
+            party `hidden`.
         """
         total = np.zeros(shape, np.uint64)
         names = {pair: "{}.{}{}".format(name, *others(*pair)) for pair in PAIRS}
@@ -218,9 +228,10 @@ class Exchange:
 
 
 def product_terms(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
-    """Return a function that computes a party's terms of the matrix product x·yᵀ of two secret-shared tables.
+    """Return a function that computes one summand of the matrix product x·yᵀ of two secret-shared arrays.
 
-    The sum runs over the people, and the terms have the shape `[rows of x, rows of y]`; see `Exchange.open`.
+    The function takes the indices of two shares that this party holds, and returns `[rows of x, rows of y]`. The
+    summands of all six pairs of shares add up to the product, which `Exchange.open` reveals.
     """
 
     def terms(i: int, j: int) -> UInt64:
@@ -234,11 +245,11 @@ def product_terms(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
 
 
 def elementwise_terms(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int], UInt64]:
-    """Return a function that computes a party's terms of Σ x·y for secret-shared tables, per subset of people.
+    """Return a function that computes one summand of the row-wise sums Σ x·y of two secret-shared arrays.
 
-    The product is elementwise. Each 0-1 row of `weights` selects a subset.
-
-    The terms have the shape `[subsets, rows]`; see `Exchange.open`.
+    The arrays are `[rows, people]`, and each 0/1 row of `weights` selects a subset of people to sum over. The function
+    takes the indices of two shares that this party holds, and returns `[subsets, rows]`. The summands of all six pairs
+    of shares add up to the sums, which `Exchange.open` reveals.
     """
 
     def terms(i: int, j: int) -> UInt64:
@@ -274,12 +285,12 @@ def mapped(change: Callable[..., UInt64], *tables: Parts) -> Parts:
 
 
 def writers(name: str) -> tuple[int, ...]:
-    """Return the indices of the parties that write a protocol message, which end the message's name."""
+    """Return the indices of the parties that send a protocol message, read from its name: (2, 3) for "pairs.23"."""
     return tuple(map(int, name.partition(".")[2]))
 
 
 def held_share(parts: Parts, party: int) -> UInt64:
-    """Return the secret share with the given index; raise `ValueError` if this party does not hold it."""
+    """Return `parts[party]`, one of an array's four secret shares; raise `ValueError` if the caller lacks it."""
     part = parts[party]
     if part is None:
         raise ValueError(f"this party lacks part {party}")

@@ -116,7 +116,10 @@ class HolderInput:
     columns: UInt64 = field(repr=False)
 
     def ordered(self, own: bytes, opened: str) -> HolderInput:
-        """Return the records in a secret pseudorandom order that does not depend on their order in the file."""
+        """Return a copy with the organisation's records shuffled, so that their order in its file is not revealed.
+
+        The new order follows from a hash of each record, the private key `own` and the transaction ID `opened`.
+        """
         rows = np.ascontiguousarray(self.columns.T.astype("<u8"))
         ranks = [
             hashed("fl/cross/order/v1", own, opened, *(word for key in keys for word in key or ("",)), row.tobytes())
@@ -174,10 +177,13 @@ class Party:
         self._period = _PERIOD
 
     def run(self) -> Steps:
-        """Run one party's side of a linked regression, yielding each step's messages and receiving the others'.
+        """Run one party's side of the four-party secure computation of a vertical federated regression.
+
+        The generator yields an `Exchange` with each step's outgoing messages, and is sent the incoming ones. It returns
+        the messages that go into this party's update, and the coefficients if the regression is logistic.
 
         Raises:
-            CrossingError: The task cannot go on.
+            CrossingError: The regression cannot be computed safely or at all, as with too few people in common.
             MessageError: A party has sent an invalid message.
         """
         yield from self._make_keys()
@@ -200,9 +206,9 @@ class Party:
         return Exchange(next(self._numbers), self._me, self._keys, progress=progress)
 
     def _reveal(self, exchange: Exchange, name: str) -> Generator[Exchange, Received, None]:
-        """Run a protocol step that reveals the secret-shared sum `name`, and save the messages that this party sent.
+        """Run the protocol step that reveals the secret-shared sum `name`, and keep the messages that this party sent.
 
-        The saved messages replace earlier ones for the same sum, and later go into this party's update.
+        The kept messages later go into this party's update. They replace any that were kept for the same sum before.
         """
         exchange.take((yield exchange))
         known = {full: piece for full, piece in self._pieces.items() if full.partition(".")[0] != name}
@@ -211,7 +217,10 @@ class Party:
     # ---------------------------------------------------------------- record linkage
 
     def _make_keys(self) -> Generator[Exchange, Received, None]:
-        """Run the protocol step that creates four keys, each of which all parties but one know."""
+        """Run the first step of the four-party computation, which creates and distributes four secret keys.
+
+        Key i is known to every party except party i. Later steps derive their pseudorandom masks from these keys.
+        """
         party_round, me = self._party_round, self._me
         exchange = self._new_exchange("exchanging keys")
         secrets = self._key.secrets(
@@ -247,7 +256,14 @@ class Party:
         return read
 
     def _hash_names(self) -> Generator[Exchange, Received, dict[str, UInt64]]:
-        """Exchange the hashed linkage keys, and return the lists that this party compares, by message name."""
+        """Run the protocol step in which organisations send keyed hashes of people's identifiers for record linkage.
+
+        Two organisations' hashes are matched by the other two parties, who lack the hash key. The generator returns the
+        lists of hashes that this party must match, by message name.
+
+        Raises:
+            CrossingError: An organisation sent more records than the task allows (FL-CROSS-MANY).
+        """
         exchange, rules = self._new_exchange("comparing names"), self._plan.rules
         lists: dict[str, UInt64] = {}
         for key in PARTIES:
@@ -294,8 +310,12 @@ class Party:
     ) -> Generator[Exchange, Received, tuple[dict[int, Places], list[UInt64]]]:
         """Run the record linkage step, in which two parties match the hashed identifiers of the two other parties.
 
-        Return the permutations that shuffle the other organisations' records, by party, and the shuffled positions
-        of the matches between the first organisation with data and each further one.
+        The first organisation that has data is matched against each further one. Matches are announced as positions in
+        shuffled lists, so that no organisation learns which of its records matched.
+
+        Returns:
+            The permutation that shuffles each other organisation's records, by party index, and for each further
+            organisation the pairs of matching positions.
         """
         exchange = self._new_exchange("comparing names")
         orders = {
@@ -497,9 +517,9 @@ class Party:
     def _halves(self, exchange: Exchange, name: str, angle: Parts, bits: int, *, weighed: bool) -> list[Parts]:
         """Secret-share the sines and cosines from which the logistic function's Fourier series is evaluated.
 
-        The series' argument is each person's linear predictor, expressed as an angle. That angle is the sum of two
-        halves, each known to two parties, who share its sines and cosines. The result has the shares for each block of
-        people.
+        The series' argument, `angle`, is each person's scaled linear predictor. It is the sum of two halves. Each half
+        is known to two of the four parties, who compute its sines and cosines and secret-share them. With `weighed`,
+        they are for the logistic function's derivative. The result has the shares for each batch of people.
         """
         blocks: list[Parts] = []
         rows = len(waves(np.zeros(1, np.uint64), self._period, bits, slope=weighed, turned=False))
@@ -519,9 +539,10 @@ class Party:
         return blocks
 
     def _reach(self, exchange: Exchange, beta: Float64, bits: Sequence[int], reaches: dict[int, int]) -> None:
-        """Queue the messages in which each organisation states an upper bound on |x·β| over its own columns.
+        """Queue the messages in which each organisation states an upper bound on the absolute value of its x·β.
 
-        The bounds are stored in `reaches`, by party. Those of other parties arrive with `exchange.take`.
+        Here x holds only that organisation's columns. The bounds are stored in `reaches`, by party index: this party's
+        at once, and the others' when `exchange.take` processes the received messages.
         """
         for party, columns in self._columns.items():
             name = f"reach.{party}"

@@ -64,12 +64,14 @@ def unique_keys(keys: Sequence[Sequence[Key]]) -> list[list[Key]]:
 
 
 def names(keys: Sequence[Sequence[Key]], secret: bytes, own: bytes, opened: str, message: str) -> UInt64:
-    """Return the keyed hashes by which an organisation's records are matched, `[records, rules, 2]`.
+    """Return the keyed hashes of people's identifiers by which an organisation's records are linked to another's.
 
-    Each record has one 128-bit hash per matching rule. A missing linkage key gets a filler hash that matches nothing.
+    A matching rule is a combination of identifying fields, such as name and date of birth. Each record gets one 128-bit
+    hash per rule, so the shape is `[records, rules, 2]`. A record that lacks a rule's fields gets a filler hash that
+    matches nothing.
 
     Args:
-        keys: Linkage keys (normalised identifying fields) of each record, as `unique_keys` returns them.
+        keys: Normalised identifying fields of each record under each rule, as `unique_keys` returns them.
         secret: Hash key that only the two organisations whose records are compared share.
         own: This organisation's private masking key, from which the filler hashes are derived.
         opened: Id of the transaction that opened the round.
@@ -120,12 +122,14 @@ def matches(mine: UInt64, theirs: UInt64) -> Places:
 
 
 def matched_places(matched: Places, first: Places, other: Places) -> UInt64:
-    """Return the permuted positions of matched records, sorted by the first holder's position.
+    """Return each matched pair of records as positions in two organisations' shuffled lists, `[matches, 2]`.
+
+    The pairs are sorted by their position in the first list.
 
     Args:
         matched: Pairs of record indices, as `matches` returns them.
-        first: Record index at each position of the first holder's permuted list.
-        other: Record index at each position of the other holder's permuted list.
+        first: Record index at each position of the first organisation's shuffled list.
+        other: Record index at each position of the other organisation's shuffled list.
     """
     at = [np.argsort(order, kind="stable") for order in (first, other)]
     both = np.stack([at[0][matched[:, 0]], at[1][matched[:, 1]]], axis=1)

@@ -1,4 +1,7 @@
-"""Fit a vertical federated logistic regression by BFGS, and define the limits on what its sums may disclose.
+"""Fit a vertical federated logistic regression by BFGS, and check that it covers enough people to protect them.
+
+The parties reveal sums of products of their columns. To keep these sums from disclosing individuals, each column needs
+enough linked people, and no 0/1 column may single out a small group.
 
 The sums are integers, and all further arithmetic is elementwise float64 in a fixed order. So all parties get
 bit-identical results.
@@ -36,12 +39,18 @@ def sums_of(columns: int) -> int:
 
 
 def people_for(columns: int) -> int:
-    """Return the minimum number of linked people if one holder contributes this many columns."""
+    """Return how many people a vertical federated regression needs if one organisation contributes this many columns.
+
+    With too few people, the organisation could solve the revealed sums of products for individuals' values.
+    """
     return max(MIN_PEOPLE, PEOPLE_PER_SUM * sums_of(columns))
 
 
 def columns_with(people: int) -> int:
-    """Return the maximum number of columns per holder for this many linked people."""
+    """Return how many columns one organisation may contribute to a vertical federated regression on this many people.
+
+    With too many columns, the organisation could solve the revealed sums of products for individuals' values.
+    """
     columns = 0
     while people_for(columns + 1) <= people:
         columns += 1
@@ -85,7 +94,10 @@ class Products:
 
     @property
     def people(self) -> int:
-        """Return the number of linked people, which is the sum of the constant column's squares."""
+        """Return the number of people whom record linkage found in all organisations' tables.
+
+        The number is the first entry of Σ x·xᵀ, because the first element of each x is the constant 1.
+        """
         return int(self.numbers[0, 0])
 
     @property
@@ -95,9 +107,9 @@ class Products:
 
     @property
     def points(self) -> tuple[int, int]:
-        """Return the fixed-point precision, in bits, for predicted probabilities and for their derivatives.
+        """Return how many fractional bits the predicted probabilities, and their derivatives, get in fixed point.
 
-        Both are chosen so that all sums stay within 62 bits.
+        Both numbers are chosen so that the gradient and information matrix, summed over all people, fit in 62 bits.
         """
         largest = max(int(number) for number in self.numbers.diagonal()[:-1])
         squares, people = _bits_of(largest), _bits_of(self.people)
@@ -122,9 +134,11 @@ Path = Generator[SumRequest, Int64, Float64]
 
 
 def logistic(products: Products) -> Path:
-    """Fit a logistic regression by BFGS, as a generator that yields each sum that it needs and receives its value.
+    """Fit a logistic regression by BFGS on secret-shared data, as a generator that returns the coefficients.
 
-    The generator returns the coefficients at which the last sums were computed.
+    The generator yields a `SumRequest` whenever it needs the gradient or the information matrix at some coefficients.
+    The caller computes these sums over all people securely, and sends them back. `products` holds Σ x·xᵀ of all
+    columns, which gives the starting values.
 
     References:
         Broyden 1970, Fletcher 1970, Goldfarb 1970 and Shanno 1970: the update of the inverse Hessian.

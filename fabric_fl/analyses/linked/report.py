@@ -52,7 +52,7 @@ class Layout:
         return sum(math.prod(shape) for shape in self.shapes.values())
 
     def read(self, model: npt.NDArray[Any]) -> dict[str, Int64]:
-        """Decode a model's digits into its totals, by name."""
+        """Decode a linked regression's committed model, a vector of base-256 digits, into named integer arrays."""
         digits = model.astype(np.float64).astype(np.uint64).reshape(-1, BYTES)
         powers = np.uint64(1) << np.arange(0, 8 * BYTES, 8, dtype=np.uint64)
         totals = (digits * powers).sum(axis=1, dtype=np.uint64).view(np.int64)
@@ -170,7 +170,7 @@ def _records(design: LinkedDesign, fit: Fit, names: Mapping[str, str]) -> Iterat
 
 
 def _format_coefficient_row(record: Mapping[str, Any], *, is_linear: bool) -> tuple[str, ...]:
-    """Return one row of the coefficient table as text: label, estimate, interval, p-value and holder."""
+    """Return one coefficient's table row as text: label, estimate, interval, p-value and the column's organisation."""
     if record["why"] is not None:
         return record["label"], "-", record["why"], "", record["from"]
     if is_linear:
@@ -217,7 +217,7 @@ def _notes(facts: Mapping[str, float], fit: Fit) -> Iterator[str]:
 
 
 def _formula(design: LinkedDesign, fit: Fit, names: Mapping[str, str]) -> str:
-    """Return a spreadsheet formula for each holder's part of the linear predictor, and how to combine the parts."""
+    """Return a spreadsheet formula for each organisation's part of the linear predictor, and how to combine them."""
     beta, _ = in_the_schemas_units(design, fit)
     lines = []
     for part in design.crossing.parts:
@@ -234,7 +234,10 @@ def _formula(design: LinkedDesign, fit: Fit, names: Mapping[str, str]) -> str:
 
 
 def _cell(design: LinkedDesign, factor: Factor) -> str:
-    """Return the spreadsheet expression for a predictor, which applies any cut points to the raw numeric column."""
+    """Return the spreadsheet expression that computes a predictor from its table column.
+
+    If the task cuts a numeric column into categories, the expression compares the number with the cut points.
+    """
     column = factor.column
     if factor.kind != "level" or column.name not in design.crossing.cuts:
         return cell(factor)

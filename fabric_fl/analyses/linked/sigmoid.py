@@ -56,19 +56,23 @@ def amplitudes(half_period: int, *, slope: bool) -> tuple[float, ...]:
 
 
 def factors(beta: Float64, bits: tuple[int, ...], half_period: int) -> UInt64:
-    """Return the fixed-point multipliers that turn the columns into the linear predictor, expressed as an angle.
+    """Return the regression coefficients as fixed-point integers, scaled for the logistic function's Fourier series.
 
-    The angle is the argument of the logistic function's Fourier series.
+    Multiplying a person's fixed-point columns by them gives the linear predictor as the series' argument: an angle, in
+    units of 2^-48 of a full turn. `bits` holds each column's number of fractional bits, and `half_period` is half the
+    series' period.
     """
     scaled = np.rint(beta * (2.0**47 / half_period) / 2.0 ** np.array(bits, np.float64))
     return np.array([int(number) % (1 << 64) for number in scaled.tolist()], np.uint64)
 
 
 def waves(angle: UInt64, half_period: int, bits: int, *, slope: bool, turned: bool) -> UInt64:
-    """Return one pair of parties' factors in the Fourier series that approximates the logistic function.
+    """Return the cosines and sines of one summand of an angle, for evaluating the logistic function's Fourier series.
 
-    The rows are the fixed-point cosine and sine of k times an angle for k = 1, 3, 5 …, each times its amplitude,
-    `[2k, people]`. By the angle addition formula, multiplying the rows for two angles gives the series at their sum.
+    The angle is a person's scaled linear predictor, and each of its two summands is known to one pair of parties. The
+    rows are the fixed-point cosine and sine of k times the summand for k = 1, 3, 5 …, each times the square root of its
+    Fourier coefficient, `[2 * terms, people]`. By the angle addition formula, multiplying the rows for both summands
+    and adding them up gives the series at the whole angle.
 
     Args:
         angle: One of the two summands of each person's angle, `[people]`.

@@ -45,7 +45,7 @@ def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
 def records_brought(task: Task, round_: Round, sizes: Mapping[str, int]) -> dict[str, int]:
     """Return the number of complete records that each organisation submitted for linkage, by organisation name.
 
-    The numbers follow from the message sizes of the exchange `HASHES`.
+    The numbers follow from `sizes`, the sizes of the protocol messages that carry the hashed identifiers.
     """
     crossing, owners = design_of(task.model.kind, task.model.architecture, task.data).crossing, party_order(round_)
     return {
@@ -57,7 +57,9 @@ def records_brought(task: Task, round_: Round, sizes: Mapping[str, int]) -> dict
 def pieces_at(party: int, sizes: Mapping[str, int]) -> list[tuple[str, int]]:
     """Return the name and length of each array in one party's update for a linked regression, in order.
 
-    For each sum in `sizes`, the update has one array per other party. Any coefficients, "beta", come last.
+    `sizes` gives the length of each sum that the secure computation reveals. The update has three arrays per sum: the
+    message that this party wrote together with each other party. The coefficients, "beta", come last if `sizes` has
+    them.
     """
     pairs = [f"{min(party, other)}{max(party, other)}" for other in PARTIES if other != party]
     names = sorted(f"{name}.{pair}" for name in sizes for pair in pairs if name != "beta")

@@ -110,7 +110,7 @@ class InterpretedQuestion:
 
     @property
     def open(self) -> list[OpenQuestion]:
-        """The unanswered points that keep the question from being sent."""
+        """The form questions and problems that the analyst must still resolve before the analysis can be requested."""
         return [need for need in self.needs if not need.chosen]
 
     @property
@@ -120,7 +120,10 @@ class InterpretedQuestion:
 
     @property
     def called(self) -> Mapping[str, str]:
-        """The name to use in sentences for each column. Labels stay verbatim if two names would coincide."""
+        """The wording of each column in sentences, by column name: its display label, converted to ordinary words.
+
+        If two columns would get the same wording, both keep their labels unchanged.
+        """
         labels = {column.line.name: column.label for column in self.columns}
         counts = Counter(map(as_words, labels.values()))
         return {name: as_words(label) if counts[as_words(label)] == 1 else label for name, label in labels.items()}
@@ -140,17 +143,19 @@ class InterpretedQuestion:
 def understand(
     path: Path, form: QuestionForm, history: History | None = None, *, keeps_reading: bool = True
 ) -> InterpretedQuestion:
-    """Return the draft question for a table and the analyst's answers so far, with guesses for the rest.
+    """Return a draft of the analysis that an analyst's table and form entries describe, with guesses for the rest.
 
     Args:
-        path: The table.
+        path: Path of the table file.
         form: The analyst's answers so far.
-        history: What is known of earlier questions; None if the analyst is not asked who the patients are.
-        keeps_reading: Whether the caller keeps the result's `reading` and can ask the analyst. If not, the table must
-            be readable with only the schema, and columns with values that do not fit are excluded.
+        history: What is known of earlier analyses, for asking which patient population this one studies; None to skip
+            that question.
+        keeps_reading: Whether the caller saves the options for parsing the table (the result's `reading`) and can ask
+            the analyst further questions. If not, the table must be readable from the schema only, and columns with
+            values that do not match the schema are excluded.
 
     Raises:
-        TableError: The file is not a table, or no question can be asked about its columns.
+        TableError: The file is not a table, or none of its columns can be analysed.
     """
     return _QuestionBuilder(path, Columns(path, form, keeps_reading=keeps_reading), history).run()
 
@@ -233,9 +238,9 @@ class _QuestionBuilder:
         return kind == WHO or outcome != CATEGORY or is_coded
 
     def _needs(self, understood: InterpretedQuestion, table: Table | None) -> Iterator[OpenQuestion]:
-        """Yield what the analyst must still decide about the research question, such as whether it is a trial.
+        """Yield the form questions and problems that the analyst must resolve, such as whether the study is a trial.
 
-        `table` is None while there are open points about how to read it.
+        `table` is None if it cannot be parsed yet. The check for enough records with each outcome is then skipped.
         """
         form, used = self._form, self._form.used or ()
         if form.kind not in understood.fits:
@@ -263,7 +268,10 @@ class _QuestionBuilder:
             yield OpenQuestion("trial", text, why, _TRIAL, chosen=form.trial, stays=True)
 
     def _follow_up_time_questions(self, table: Table | None) -> Iterator[OpenQuestion]:
-        """Yield the open points about follow-up time: its column, its unit, and rows that are periods."""
+        """Yield the form questions that ask the analyst for the follow-up time's column or unit, if these are unknown.
+
+        A further item reports that the table is unsuitable if its rows are periods with a start and a stop.
+        """
         time = self._form.time
         if not time:
             options = [Option(name, self._columns.labels[name]) for name in self._columns.times]

@@ -144,7 +144,11 @@ class Columns:
         return replace(self.form.reading, columns=columns).without(self.fields.keys() - {*names})
 
     def shared(self, table: Table) -> str:
-        """Return the schema's YAML text for all organisations, with labels and this table's typical ranges."""
+        """Return the drafted schema as the YAML text that is sent to the other organisations.
+
+        Columns are renamed to their display labels, and numeric columns get the range in which the values of the
+        analyst's `table` typically lie.
+        """
         columns = []
         for column in table.schema.columns:
             fields = dict(self.fields[column.name])
@@ -162,7 +166,10 @@ class Columns:
         return replace(self.draft, columns=columns, target=target, left_out={}, missing=missing).to_yaml()
 
     def _drafted(self, form: QuestionForm) -> tuple[QuestionForm, SchemaDraft]:
-        """Draft a schema from the table; return the form with the chosen or guessed outcome, and the draft."""
+        """Draft a schema from the analyst's table; return the form with its outcome column filled in, and the draft.
+
+        If the analyst has not chosen an outcome, it is guessed from the columns' names and types.
+        """
         reading = replace(form.reading, yes={}, no={}) if self.keeps_reading else form.reading
         try:
             draft = draft_schema(self._path, form.target or None, reading, form.kinds)
@@ -234,9 +241,10 @@ class Columns:
         return {"name": name, "kind": CATEGORY, "levels": named} if is_distinct else fields
 
     def _range(self, name: str, unit: str) -> tuple[str, str]:
-        """Return the lower and upper plausible value that the analyst entered for a column, as text; "" if not entered.
+        """Return the lowest and highest plausible value that the analyst entered for a column, as text.
 
-        An invalid range gives two empty strings, and adds a request to correct it to `needs`.
+        A value that was not entered is "". An invalid range gives two empty strings, and adds a request to correct it
+        to the form's open questions, `self.needs`.
         """
         earlier = self.form.earlier.get(name, {})
         low, high = self.form.ranges.get(

@@ -22,14 +22,16 @@ _PER_COLUMN = 10  # outcomes
 
 
 def detectable(model: str, table: Table, about: str, adjusted: Sequence[str], label: str) -> str:
-    """Return in sentences the smallest difference that would be detected with 80% power; empty if it is unknown.
+    """Return sentences that state the smallest effect detectable with 80% power; "" if it cannot be computed.
+
+    The effect is given for several organisations with tables like the analyst's, and for the analyst's table only.
 
     Args:
         model: cox, logistic, poisson or linear.
         table: The analyst's records.
-        about: The column that is asked about; empty for a column that divides the records into halves.
-        adjusted: The other columns of the model.
-        label: What the column that is asked about is called.
+        about: Name of the exposure column; "" to assume two groups of equal size.
+        adjusted: Names of the covariates.
+        label: The exposure's name in the sentences.
     """
     schema = table.schema
     column, target = schema.column(about) if about else None, schema.column(schema.target)

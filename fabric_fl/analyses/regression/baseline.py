@@ -20,9 +20,10 @@ _SUPPRESSED = "too few to be shown"
 
 
 def characteristics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, str]]:
-    """Yield a label and a summary for each number (mean and standard deviation) and each level (count and percentage).
+    """Yield (label, summary text) for the baseline characteristics of the records in a regression.
 
-    Only predictors that the fit has kept are summarised, because they have enough people; see `min_cell_size.py`.
+    A numeric column gets its mean and standard deviation, and a category level its count and percentage. Predictors
+    that were dropped for describing too few people are not summarised; see `min_cell_size.py`.
     """
     records = round(fit.state.records)
     if study.kind in (LOGISTIC, COX):

@@ -74,7 +74,12 @@ class FederatedRegression(SharedRegression):
         return missing
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's update: the shared state, followed by its own totals for this round."""
+        """Return an organisation's update for the round after the committed model `before`, as a vector of integers.
+
+        The update starts with the fit's progress, which all organisations send identically. The organisation's sums
+        follow: counts of people in round 1, then likelihood sums for each Newton step, and finally sums for
+        diagnostics. Any sums for standardised risks, survival curves and tests come after those.
+        """
         state, crude, repeated = self.after(before)
         if state.phase == COUNTS:
             own = self._counts(table)
@@ -99,7 +104,10 @@ class FederatedRegression(SharedRegression):
         return stages_of(self) if self.version >= STAGED else Stages()
 
     def _staged(self, table: Table, state: NewtonState, known: Known, repeated: encoding.Integers) -> dict[str, Any]:
-        """Return by name an organisation's totals in this round beyond the fit's, such as for risks or curves."""
+        """Return, by name, this organisation's sums for standardised risks, survival curves or tests in this round.
+
+        `known` holds such sums from earlier rounds, and `repeated` the fit's sums in the previous committed model.
+        """
         records, kept, fit = self._records(table, state if known else None), self.kept(state), None
         if self.stages.needs_fit(known):
             inverse, _ = self.errors(state, self.likelihood_sums(state, repeated), self.rows(state))
@@ -132,9 +140,10 @@ class FederatedRegression(SharedRegression):
         )
 
     def _exclusion_counts(self) -> list[int]:
-        """Return an organisation's rounded counts of excluded records, by column and in all.
+        """Return an organisation's rounded counts of the people who are excluded from the regression.
 
-        The counts are zeros in newer tasks, which count exclusions separately in the participant flow.
+        There is a count for missing values in each column, one for exclusion because the table has too few records, and
+        the total. All are 0 in newer tasks, which send their counts of excluded people in another part of the update.
         """
         if self.has_flow:
             return [0] * (len(self.table_columns) + 2)
@@ -221,7 +230,11 @@ class FederatedRegression(SharedRegression):
     def _diagnostic_sums(
         self, records: Records, state: NewtonState, crude: UnivariableState, rows: tuple[Row, ...]
     ) -> DiagnosticSums:
-        """Return an organisation's diagnostic totals for the last round."""
+        """Return an organisation's sums for the checks that follow the regression's convergence.
+
+        Depending on the model, they serve the tests of heterogeneity between organisations and of proportional hazards,
+        the AUC, and the robust variances of the unadjusted estimates.
+        """
         kept, zeros, robust = self.kept(state), self.zero_diagnostics(state), self.is_robust(state)
         if not self.has_diagnostics:
             return zeros

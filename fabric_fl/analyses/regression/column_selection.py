@@ -141,11 +141,18 @@ class Design:
 
     @property
     def groups(self) -> int:
-        """Return how many groups of people are counted to check the predictors against the minimum cell size."""
+        """Return how many counts of people are needed to check all predictors against the minimum cell size.
+
+        There is one for each group that a predictor defines, such as yes and no, and two for each pair of indicators
+        from different columns: the people in whom the two differ, and those in whom they agree.
+        """
         return sum(self._cells) + 2 * len(self.pairs)
 
     def products_with(self, name: str) -> tuple[str, ...]:
-        """Return the names of the columns that interact with the column `name`; () if that column is numeric."""
+        """Return the names of the columns that interact with the categorical or yes-no column `name`.
+
+        The result is () if `name` is a numeric column.
+        """
         products = (term.factors for term in self.shown.terms if len(term.factors) == 2)
         pairs = (pair for factors in products for pair in (factors, factors[::-1]))
         others = (other.column.name for own, other in pairs if own.column.name == name and levels(own.column))
@@ -154,13 +161,14 @@ class Design:
     def count(self, table: Table, people: PeopleCounter, *, any_sums: bool) -> list[int]:
         """Return an organisation's counts of people for checking each predictor against the minimum cell size.
 
-        The counts cover the groups that each predictor defines, and the people in whom each pair of indicators
-        differs or agrees. They are rounded and encoded for summing; see `GroupCounts`.
+        There is a count for each group that a predictor defines, such as yes and no. For each pair of indicators from
+        different columns, there are counts of the people in whom the two differ and agree. Each count is rounded and
+        packed into an integer; `GroupCounts` decodes their sums.
 
         Args:
             table: The organisation's records.
             people: The counter that counts and rounds the people in a group.
-            any_sums: Whether the records affect the fit. If not, all counts are 0.
+            any_sums: Whether the organisation's records contribute to the regression at all. If not, all counts are 0.
         """
         if not any_sums or not len(table):
             return [0] * self.groups

@@ -123,10 +123,13 @@ class Contrasts:
         return Row(term, np.zeros(len(self._design)), why)
 
     def _add_products(self, form: Float64, parts: Parts, where: Subgroup | None) -> Iterator[str]:
-        """Add the weights of interaction terms to a main effect's contrast `form`, in place.
+        """Add the weights of interaction terms to `form`, the contrast vector of a main effect, in place.
 
-        The other column is set to the subgroup `where`, or to its mean. Yield the names of the columns set to their
-        mean.
+        The effect of a column in an interaction depends on the other column. That column is fixed at the level that the
+        subgroup `where` names, or else at its mean. `parts` maps the main effect's predictor names to their weights.
+
+        Yields:
+            The names of the columns that were fixed at their mean.
         """
         others: dict[str, None] = {}
         for place, term in enumerate(self._design.terms.terms):

@@ -52,7 +52,7 @@ class Factor:
 
     @property
     def name(self) -> str:
-        """Return the factor's name in tables and files."""
+        """Return the predictor's label, such as "age", "sex: male", or "age: not known" for missing values."""
         if self.kind == "number":
             return self.column.name
         return f"{self.column.name}: {'not known' if self.kind == 'missing' else level_name(self.column, self.level)}"
@@ -83,7 +83,10 @@ class Factor:
         return unit[:-1] if unit and re.fullmatch(r"[A-Za-z]{3,}[^s]s", unit) else unit or ""
 
     def values(self, table: Table, rows: slice) -> Float64:
-        """Return the factor's values for a slice of the records."""
+        """Return this predictor's values for a slice of the records: a 0/1 indicator, or the standardised number.
+
+        A missing number becomes 0.
+        """
         column = table.values[self.column.name][rows]
         if self.kind == "level":
             return np.asarray(column == self.level, np.float64)

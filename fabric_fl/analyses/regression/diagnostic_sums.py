@@ -69,7 +69,7 @@ class DiagnosticSums:
         return vector
 
     def read(self, reader: Reader) -> DiagnosticSums:
-        """Deserialise diagnostic totals from the reader's next numbers; `self` supplies only the array shapes."""
+        """Parse a new `DiagnosticSums`, with the same array shapes as this one, from the reader's next numbers."""
         rows, columns = len(self.spread), len(self.time)
         upper = np.triu_indices(columns)
         spread, cochran_q, organisations = (reader.take(rows) for _ in range(3))
@@ -85,15 +85,16 @@ class DiagnosticSums:
 def diagnostic_sums(
     records: Records, beta: Float64, scale: Float64, forms: Float64, *, robust: bool, measure: Float64 | None
 ) -> DiagnosticSums:
-    """Return an organisation's totals for the tests of heterogeneity and proportional hazards, and for calibration.
+    """Return an organisation's sums for the tests of heterogeneity between organisations and of proportional hazards.
 
-    The field `spread` is left at zero; `crude_spread` computes it.
+    The result's `spread` (robust variances of unadjusted estimates) and `ranges` (counts by predicted risk) are left at
+    zero; `crude_spread` and `risk_ranges` compute them.
 
     Args:
         records: The organisation's records.
         beta: The final coefficients.
-        scale: Divisor of each predictor.
-        forms: Contrast of each table row, `[rows, columns]`.
+        scale: Divisor that standardises each predictor.
+        forms: Coefficient weights that give the estimate in each row of the results table, `[rows, predictors]`.
         robust: Whether to use robust (sandwich) standard errors.
         measure: Each record's scaled time for the proportional hazards test; None to skip the test.
     """
@@ -160,14 +161,15 @@ def crude_spread(
     scale: Float64,
     forms: Float64,
 ) -> Float64:
-    """Return an organisation's term of the robust variance of the unadjusted estimate in each results table row.
+    """Return an organisation's summand of the robust variance of each unadjusted (univariable) estimate.
 
     Args:
         records: The organisation's records, with the predictors that are in the model.
-        estimates: Results of the univariable regressions; see `UnivariableModels.estimates`.
+        estimates: Predictor indices, coefficients and inverse information matrix of each univariable regression; None
+            for one that has not converged.
         kept: Mask of the predictors that are in the model.
-        scale: Divisor of each predictor, in the model or not.
-        forms: Contrast of each table row, `[rows, all columns]`.
+        scale: Divisor that standardises each candidate predictor, including dropped ones.
+        forms: Coefficient weights that give the estimate in each row of the results table, `[rows, predictors]`.
     """
     variances = np.zeros(len(forms))
     for block, own, (places, beta, inverse) in _blocks(records, [each for each in estimates if each is not None], kept):
@@ -185,10 +187,12 @@ def _blocks(
     estimates: Sequence[tuple[tuple[int, ...], Float64, Float64]],
     kept: np.ndarray[tuple[int], np.dtype[np.bool_]],
 ) -> Iterator[tuple[tuple[int, ...], Records, tuple[list[int], Float64, Float64]]]:
-    """Yield what is needed to compute each univariable regression's robust variance.
+    """Yield the inputs for the robust variance of each univariable regression that has a predictor in the mask `kept`.
 
-    Each item has the regression's predictor indices, the records with only those of its predictors that are in the
-    model (`kept`), and a tuple of their positions, the coefficients and the inverse information matrix.
+    Yields:
+        The indices of the regression's predictors; the records reduced to those of these predictors that are kept; and
+        a tuple of the kept predictors' positions within the regression, its coefficients and its inverse information
+        matrix.
     """
     order = {place: index for index, place in enumerate(np.flatnonzero(kept).tolist())}
     for block, beta, inverse in estimates:

@@ -25,9 +25,10 @@ from fabric_fl.data.schema import Column, Number
 
 
 def stages_of(study: SharedRegression) -> Stages:
-    """Return which extra totals (for risks, curves and tests) a regression sums, and in which order.
+    """Return the order in which a regression collects the sums for standardised risks, survival curves and tests.
 
-    The schedule follows from the options and the data specification, before anything is counted.
+    These sums are sent in addition to those that fit the coefficients. The order depends only on the task's options and
+    data specification, so it is known before the first round.
     """
     counts, groups, events, at_fit, squares = ({"people": 1}, *(dict[str, int]() for _ in range(4)))
     settings, subgroups = max_settings(study.about), max_settings(subgroup_column(study))
@@ -58,7 +59,7 @@ def subgroup_column(study: SharedRegression) -> Column | None:
 
 
 def _timeline(study: SharedRegression) -> Timeline:
-    """Return the grid of follow-up times on which a Cox regression's survival curves are computed."""
+    """Return the candidate follow-up times at which a Cox regression's survival curves can be published."""
     time = study.terms.schema.column(study.time or "")
     assert isinstance(time, Number)  # A Cox model has one.
     return Timeline(study.terms, time, study.organisations)
@@ -92,7 +93,10 @@ class Additions:
 
     @cached_property
     def about(self) -> ComparedColumn | None:
-        """Return the levels or values of the exposure column at which outcomes are compared; None if there are none."""
+        """Return the exposure column with the levels or values at which outcomes are compared; None if it has none.
+
+        The exposure is the column whose effect the analysis plan asks about, or the only predictor.
+        """
         return self.compared(self.study.about)
 
     @cached_property
@@ -120,7 +124,11 @@ class Additions:
 
     @property
     def risks(self) -> Risks | None:
-        """Return the object that computes standardised risks or rates by exposure; None if it does not apply."""
+        """Return the `Risks` that computes standardised risks or rates at each level or value of the exposure.
+
+        The result is None unless the regression is logistic or Poisson and has an exposure whose values can be
+        compared.
+        """
         if self.about is None or self.study.kind not in (LOGISTIC, POISSON):
             return None
         return Risks(self.about, self.within, self.unit)
@@ -139,12 +147,12 @@ class Additions:
         return Predictions(self.study.kind, self.state, self.study.common)
 
     def totals(self, records: Records, known: Known, fit: OwnFit | None) -> dict[str, Any]:
-        """Return by name an organisation's totals in this round beyond the fit's, such as for risks or curves.
+        """Return, by name, an organisation's sums in this round for standardised risks, survival curves and tests.
 
         Args:
             records: The organisation's records; at least one.
-            known: The totals of this kind from earlier rounds, summed over all organisations.
-            fit: The same records at the final coefficients; None before convergence.
+            known: Such sums from earlier rounds, added over all organisations.
+            fit: The regression's final coefficients applied to these records; None if this round does not need them.
         """
         study, table, due = self.study, records.table, self.study.stages.due(known)
         if not known:
@@ -161,9 +169,10 @@ class Additions:
         return totals if fit is None else totals | self._at_fit(fit, known)
 
     def _at_fit(self, fit: OwnFit, known: Known) -> dict[str, Any]:
-        """Return those of an organisation's totals for this round that are computed from the final coefficients.
+        """Return, by name, this organisation's sums for the current round that need the final coefficients.
 
-        They serve robust standard errors, predictions, standardised risks and calibration, and are keyed by name.
+        They serve robust standard errors, predictions, standardised risks and calibration. `known` holds the sums that
+        earlier rounds have collected, which determine what is due now.
         """
         due, is_robust = self.study.stages.due(known), self.study.is_robust(self.state)
         totals: dict[str, Any] = {}

@@ -117,7 +117,10 @@ class ComparedColumn:
 
 
 def max_settings(column: Column | None) -> int:
-    """Return the maximum number of levels or values at which a column can be compared; 3 for a numeric column."""
+    """Return the largest number of values of a column at which predicted outcomes can be compared; 0 for None.
+
+    That is 3 for a numeric column. Any other column has one per level, plus one if it has a missing-value indicator.
+    """
     if column is None:
         return 0
     return 3 if isinstance(column, Number) else levels(column) + column.flagged
@@ -129,10 +132,10 @@ def levels_of(
     """Return a column's levels that have enough people to be compared, the reference first; None if fewer than two do.
 
     Args:
-        design: The candidate predictors.
-        verdicts: For each predictor, whether it is in the model, or why not.
+        design: The regression's candidate predictors, which include the indicators of the column's levels.
+        verdicts: For each candidate predictor, whether it is kept in the model, or why it was dropped.
         column: A categorical or yes-no column.
-        with_unknown: Whether people without a value are a group, too.
+        with_unknown: Whether people with a missing value are compared as a further level.
     """
     named = [Setting(level_name(column, level), level) for level in range(levels(column))]
     if column.name not in design.alternatives:
@@ -188,9 +191,14 @@ class Means:
 
     @classmethod
     def of(cls, totals: Float64, squares: Float64 | None, weights: Float64, noise: float) -> Means:
-        """Return mean outcomes and their covariance, by dividing totals by the weight of each set of people.
+        """Build each group's mean outcome and their covariance from outcomes that were summed over organisations.
 
-        The variance that rounding adds is scaled in the same way.
+        Args:
+            totals: Summed outcomes, for each population (such as everyone, or a subgroup) and each compared group in
+                it.
+            squares: Covariance matrix of `totals`; None if it is unknown.
+            weights: Divisor of each population's totals, such as its number of people.
+            noise: Variance that the organisations' rounding adds to each total.
         """
         weights = np.maximum(weights, 1e-300)
         each = np.repeat(weights, totals.size // len(weights))
@@ -198,19 +206,22 @@ class Means:
         return cls((totals / each).reshape(len(weights), -1), covariance, noise / weights / weights)
 
     def _error(self, index: int, form: Float64) -> float | None:
-        """Return the standard error of a contrast of the mean outcomes in one set of people; None if unknown."""
+        """Return the standard error of a weighted sum of the groups' mean outcomes; None if it is unknown.
+
+        `form` holds each group's weight, and `index` selects the population, such as everyone or one subgroup.
+        """
         if self.covariance is None:
             return None
         own = slice(index * len(form), (index + 1) * len(form))
         return math.sqrt(max(0.0, form @ self.covariance[own, own] @ form) + self.noise[index] * (form @ form))
 
     def comparison(self, compared: ComparedColumn, index: int, people: float, *, highest: float = 1.0) -> Comparison:
-        """Return the compared groups' mean outcomes in one set of people; for two groups, also difference and ratio.
+        """Return each exposure group's mean outcome with its interval; for two groups, also difference and ratio.
 
         Args:
-            compared: The settings.
-            index: Index of the set.
-            people: Number of people in the set.
+            compared: The exposure column, with the levels or values that define the groups.
+            index: Index of the population to report, such as everyone or one subgroup.
+            people: Number of people in that population.
             highest: The highest possible value: 1 for a risk.
         """
         values = self.values[index]

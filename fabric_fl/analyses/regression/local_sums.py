@@ -198,7 +198,7 @@ def _glm_sums(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums
 
 
 def _center(records: Records, fitted: Fitted, scale: Float64) -> Float64:
-    """Return the weighted mean of each predictor; zeros with a common intercept."""
+    """Return the IRLS-weighted mean of each scaled predictor; zeros if all organisations share one intercept."""
     center = np.zeros(len(records.predictors))
     if not records.common:
         for rows, x in records.chunks(scale):
@@ -260,13 +260,17 @@ class OwnFit:
         return _center(self.records, self.fitted, self.scale)
 
     def centred(self) -> Iterator[tuple[slice, Float64]]:
-        """Yield the scaled design matrix in chunks, centred on its weighted means."""
+        """Yield (slice of records, design matrix rows) in chunks, with each predictor scaled and centred.
+
+        A predictor is centred on its IRLS-weighted mean in this organisation, unless all organisations share one
+        intercept.
+        """
         return ((rows, x - self._mean) for rows, x in self.records.chunks(self.scale))
 
     def scores(self, directions: Float64) -> Float64:
-        """Return each record's contribution to the log-likelihood's gradient, projected onto `directions`.
+        """Return each record's score vector (its term of the log-likelihood's gradient) times the matrix `directions`.
 
-        The result has the shape `[records, directions]`.
+        `directions` has the shape `[predictors, k]`, and the result `[records, k]`.
         """
         records = self.records
         if not records.is_informative:

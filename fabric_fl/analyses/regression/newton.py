@@ -98,7 +98,8 @@ class NewtonState:
 
         Args:
             columns: Number of predictors.
-            of_table: Number of table columns that the regression reads.
+            of_table: Number of columns of the data table that the regression uses, which sizes the counts of missing
+                values.
         """
         lengths = {"missing": of_table + 2, "unknown": of_table}
         values: dict[str, Any] = dict.fromkeys(_SCALARS, 0.0)
@@ -112,14 +113,17 @@ class NewtonState:
         return vector
 
     def read(self, numbers: Float64) -> NewtonState:
-        """Deserialise a Newton fit's progress from a flat vector; `self` supplies only the array lengths."""
+        """Parse a new `NewtonState`, with the same array lengths as this one, from its serialised vector."""
         values: dict[str, Any] = dict(zip(_SCALARS, numbers.tolist(), strict=False))
         ends = np.cumsum([len(_SCALARS), *(len(getattr(self, name)) for name in _ARRAYS)])
         return NewtonState(**values | dict(zip(_ARRAYS, np.split(numbers, ends)[1:], strict=False)))
 
     @property
     def point(self) -> Float64:
-        """Return the coefficients at which this round computes its sums."""
+        """Return the coefficients that this round evaluates: the last accepted ones plus the (halved) Newton step.
+
+        The step is halved once for each attempt in which the likelihood fell or could not be computed.
+        """
         return self.beta + self.step * float(0.5**self.halvings)
 
     @property
@@ -157,14 +161,16 @@ class LikelihoodSums:
     failed: int = 0
 
     def divided(self, scale: Float64) -> LikelihoodSums:
-        """Return the sums as they would be with each predictor divided by `scale`."""
+        """Return a copy with the information matrix and score rescaled as if each predictor were divided by `scale`."""
         return replace(self, matrix=self.matrix / scale[:, np.newaxis] / scale, score=self.score / scale)
 
     def penalised(self, state: NewtonState, penalty: float, first: int) -> LikelihoodSums:
-        """Return the sums with the log-F(1,1) prior and the ridge penalty added.
+        """Return a copy of the information matrix, score and log-likelihood with prior and ridge penalty added.
+
+        The log-F(1,1) prior keeps coefficients finite if a predictor separates the outcomes.
 
         Args:
-            state: The state at which the sums were computed.
+            state: The Newton fit's state, with the current coefficients and the predictors that get the prior.
             penalty: The ridge penalty.
             first: Index of the first penalised predictor. A common intercept is not penalised.
         """
@@ -189,11 +195,12 @@ class LikelihoodSums:
 
 
 def next_state(state: NewtonState, combined: LikelihoodSums, *, one_step: bool) -> NewtonState:
-    """Return the next round's state: take a Newton step, or halve the last one if the likelihood fell.
+    """Return the fit's next state: take a Newton step, or halve the last step if the likelihood fell.
 
     Args:
-        state: This round's state.
-        combined: This round's combined sums, on the standardised scale, with prior and penalty.
+        state: The Newton fit's state in the round that has just ended.
+        combined: That round's information matrix, score and log-likelihood over all organisations, for standardised
+            predictors, including any prior and ridge penalty.
         one_step: Whether one step reaches the optimum, as in a linear regression.
     """
     if combined.failed or combined.likelihood < state.log_likelihood - _LIKELIHOOD_TOLERANCE * state.records:

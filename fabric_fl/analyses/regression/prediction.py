@@ -93,9 +93,10 @@ class Predictions:
 
     @property
     def _shifts(self) -> Float64:
-        """Return evenly spaced candidates for the constant that calibrates the risk scores.
+        """Return evenly spaced trial values for the constant that is added to the linear predictor to calibrate it.
 
-        Organisations sum their predicted outcomes for each candidate, and `_shift` interpolates between the sums.
+        Organisations sum their predicted outcomes at each trial value. `_shift` then interpolates the constant at which
+        predicted and observed outcomes agree.
         """
         return self._reach * np.linspace(-1, 1, _INTERCEPTS)
 
@@ -135,15 +136,15 @@ class Predictions:
         return self._shift(known) + self._centre - self._mean
 
     def intercept_uncertainty(self, known: Known, matrix: Float64) -> tuple[float, Float64]:
-        """Return the smallest variance of a logistic calculator's score, and the standardised predictors at that point.
+        """Return the minimum variance of a logistic model's linear predictor, and the standardised predictors there.
 
-        The variance is smallest at the mean of the predictors, with each person weighted by p·(1 - p) for their
-        predicted risk p. No round publishes this mean, so it is estimated from the distribution of the scores, as if
-        each column were a straight line in the score.
+        The risk calculator needs both for its confidence intervals. The minimum lies at the predictors' mean, with each
+        person weighted by p·(1 - p) for their predicted risk p. That mean is never published, so it is estimated from
+        the histogram of linear predictors, assuming that each predictor varies linearly with them.
 
         Args:
-            known: The combined totals.
-            matrix: Information matrix A, on the standardised scale.
+            known: Sums over all organisations, by name, which include that histogram.
+            matrix: Information matrix of the standardised predictors.
         """
         scores, beta = (self._edges[:-1] + self._edges[1:]) / 2, self.state.beta
         risks = expit(scores + self._shift(known))
@@ -190,9 +191,10 @@ class Predictions:
 
 
 def _own_auc(scores: Float64, records: Records) -> list[float]:
-    """Return an organisation's totals for the pooled AUC: weight, weighted AUC in hundredths, and its variance.
+    """Return an organisation's three terms of the weighted mean AUC: n, n times its AUC, and that product's variance.
 
-    The weight n is the number of pairs, and the variance is that of n times the AUC.
+    The weight n is the number of pairs of a record with the outcome and one without. The second term counts the AUC in
+    hundredths, and all three are rounded.
     """
     is_case = records.outcomes > 0
     cases, others = np.sort(scores[is_case]), np.sort(scores[~is_case])

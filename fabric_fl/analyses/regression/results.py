@@ -100,9 +100,10 @@ class _Results:
         return not row.why and not lost.any()
 
     def _forms(self, *columns: str) -> list[Float64]:
-        """Return the contrast vectors of the results table's rows whose term consists of exactly these columns.
+        """Return the contrast vectors that estimate the main effect of one column, or the interaction of two.
 
-        Rows without an estimate are skipped, and so are rows whose first factor is a missing-value indicator.
+        There is one vector per row of the results table. Rows without an estimate are skipped, and so are rows whose
+        term starts with a missing-value indicator.
         """
         rows = (row for row in self._rows if {factor.column.name for factor in row.term.factors} == set(columns))
         return [self._form(row) for row in rows if self._has_estimate(row) and row.term.factors[0].kind != "missing"]

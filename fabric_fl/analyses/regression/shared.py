@@ -133,7 +133,7 @@ class SharedRegression(MultiRoundStudy):
         return 1 if self.common else self.organisations
 
     def freedom(self, state: NewtonState, rank: int) -> float:
-        """Return the residual degrees of freedom, if `rank` columns have a coefficient."""
+        """Return the residual degrees of freedom: records minus `rank` coefficients minus intercepts, at least 1."""
         return max(1.0, state.records - rank - self.levels)
 
     @cached_property
@@ -145,7 +145,7 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def stages(self) -> Stages:
-        """Return which totals beyond the fit, such as for risks or curves, are summed in which round; here, none.
+        """Return the schedule of the sums for standardised risks, survival curves and tests: empty in this base class.
 
         Subclasses override this.
         """
@@ -162,7 +162,11 @@ class SharedRegression(MultiRoundStudy):
         return self.stages.known(shared_state[self._fit_length :], combined[self.max_fit_totals :])
 
     def is_adding(self, state: NewtonState, known: Known) -> bool:
-        """Return whether this round also sums extra totals, such as those for risks or curves, besides the fit."""
+        """Return whether this round collects further sums for standardised risks, survival curves or tests.
+
+        It does if some are not yet in `known`, unless the fit was abandoned, or they need final coefficients and the
+        fit has not converged.
+        """
         can_go_on = state.has_converged if self.stages.needs_fit(known) else state.phase != STOPPED
         return bool(self.stages.due(known)) and can_go_on
 
@@ -225,27 +229,37 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def _fit_length(self) -> int:
-        """Return how many numbers of the shared state belong to the main and the univariable Newton fits."""
+        """Return how many numbers store the Newton states of the full and the univariable regressions."""
         return len(self._initial_newton_state.numbers()) + len(self.univariable.start().numbers())
 
     @property
     def length(self) -> int:
-        """Return how many numbers are carried between rounds: the Newton fits' progress and the summed extra totals."""
+        """Return the length of the vector that carries the regression's progress from round to round.
+
+        It holds the Newton states, and the sums collected so far for standardised risks, survival curves and tests.
+        """
         return self._fit_length + self.stages.length
 
     @property
     def columns(self) -> int:
-        """Return the number of predictors in the totals, including a common intercept, which comes first."""
+        """Return the size of the information matrix: one per candidate predictor, plus one for any shared intercept."""
         return len(self.design) + self.common
 
     @property
     def likelihood_count(self) -> int:
-        """Return the number of totals that encode information matrix, score, log-likelihood and failure count."""
+        """Return how many numbers an organisation sends for one Newton step of the regression.
+
+        They are the information matrix's upper triangle, the score, the log-likelihood, and a flag that is 1 if the
+        organisation's sums overflowed or were not finite.
+        """
         return self.columns * (self.columns + 3) // 2 + 2
 
     @property
     def max_totals(self) -> int:
-        """Return the most totals that an organisation sends in a round, for the fit and for risks, curves or tests."""
+        """Return the largest number of sums over its records that an organisation sends in one round.
+
+        These include the sums that fit the coefficients, and those for standardised risks, survival curves and tests.
+        """
         return self.max_fit_totals + self.stages.max_totals
 
     @cached_property
@@ -264,7 +278,7 @@ class SharedRegression(MultiRoundStudy):
         return max(first, self.likelihood_count + max(2 * self.columns, self.univariable.count, checks))
 
     def zero_diagnostics(self, state: NewtonState) -> DiagnosticSums:
-        """Return diagnostic totals of zero, in the shape that the last round has."""
+        """Return all-zero sums for the regression's diagnostic tests, with the array shapes that this fit needs."""
         if not self.has_diagnostics:
             return DiagnosticSums.zeros("", 0, 0)
         has_ranges = self.kind == LOGISTIC and self.version < STAGED
@@ -273,16 +287,16 @@ class SharedRegression(MultiRoundStudy):
     def tests_time(self, state: NewtonState) -> bool:
         """Return whether this is a Cox regression that includes the test of proportional hazards.
 
-        Each information matrix discloses something about individuals, so an analysis reveals at most nine. The test
-        reveals two, and is skipped if the fit has left no room for them.
+        Each published information matrix discloses something about individuals, so an analysis publishes at most nine.
+        The test needs two of them, and is skipped if the Newton iterations have used too many.
         """
         return self.kind == COX and self.has_diagnostics and state.matrices <= _MAX_MATRICES_BEFORE_TIME_TEST
 
     def read(self, model: Model) -> tuple[NewtonState, encoding.Integers]:
-        """Decode a committed model into the state of the Newton fit and the round's combined totals for that fit.
+        """Decode a committed model into the Newton fit's state and the fit's sums over all organisations.
 
         Raises:
-            StudyError: The organisations wrote different states (FL-MODEL-STATE).
+            StudyError: The organisations' updates held different copies of the fit's state (FL-MODEL-STATE).
         """
         shared_state, combined = self.unpack_model(model)
         state, combined = self._initial_newton_state.read(shared_state), combined[: self.max_fit_totals]
@@ -291,17 +305,21 @@ class SharedRegression(MultiRoundStudy):
         return state, combined
 
     def next_round(self, before: Model | None) -> tuple[NewtonState, encoding.Integers]:
-        """Advance the Newton fit from the previous model; return the new state and that model's combined totals.
+        """Return the Newton fit's state for the round after the committed model `before`, and that model's sums.
+
+        The sums, such as the information matrix and score, are over all organisations.
 
         Raises:
-            StudyError: The organisations wrote different states (FL-MODEL-STATE).
+            StudyError: The organisations' updates held different copies of the fit's state (FL-MODEL-STATE).
         """
         return self.after(before)[::2]
 
     def after(self, before: Model | None) -> tuple[NewtonState, UnivariableState, encoding.Integers]:
-        """Advance the main and the univariable Newton fits from the previous model.
+        """Compute the next round's Newton states from the committed model `before`, which is None in round 1.
 
-        Return both new states, and that model's combined totals.
+        Returns:
+            The state of the regression with all predictors, the state of the univariable regressions, and the sums over
+            all organisations that `before` holds.
         """
         if before is None:
             return self._initial_newton_state, self.univariable.start(), np.zeros(0, object)
@@ -331,17 +349,19 @@ class SharedRegression(MultiRoundStudy):
         return self.univariable.start().read(shared_state[len(self._initial_newton_state.numbers()) : self._fit_length])
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the progress that every organisation must repeat in its update, given the previous round's model.
+        """Return the vector that carries the regression's progress into the round after the committed model `before`.
 
-        The audit compares this vector with the committed one; `shared_state` describes its contents.
+        Every organisation puts an identical copy into its update, and the audit compares it with the committed one. It
+        holds the Newton states, and the sums collected so far for standardised risks, survival curves and tests.
         """
         state, crude, _ = self.after(before)
         return self.shared_state(state, crude, self.known(before))
 
     def _after_counts(self, combined: encoding.Integers) -> NewtonState:
-        """Return the fit's state after the counting round: which predictors are kept, and which need a prior.
+        """Return the Newton fit's starting state, from the counts of people that the first federated round summed.
 
-        The prior is for predictors that separate the outcomes.
+        The state says which predictors describe enough people to be kept. If a predictor separates the outcomes
+        perfectly, the state also marks the indicators that get a prior to keep their coefficients finite.
         """
         reader = Reader(combined)
         records, several = (int(number) for number in reader.take(2))
@@ -396,7 +416,10 @@ class SharedRegression(MultiRoundStudy):
         return logarithm((outcomes or 0.5) / (records - outcomes or 0.5))
 
     def _with_moments(self, state: NewtonState, combined: encoding.Integers) -> NewtonState:
-        """Return the state with each predictor's mean and standard deviation, and the null log-likelihood."""
+        """Return a copy of the Newton state with the predictors' means and standard deviations and the null likelihood.
+
+        They are decoded from `combined`, the first Newton iteration's sums over all organisations.
+        """
         reader = Reader(combined[self.likelihood_count :])
         mean, squares = (encoding.from_steps(reader.take(self.columns), BITS) / state.records for _ in range(2))
         variance = squares - mean * mean
@@ -407,7 +430,10 @@ class SharedRegression(MultiRoundStudy):
         return replace(state, mean=mean, deviation=deviation, null=float(null))
 
     def likelihood_sums(self, state: NewtonState, combined: encoding.Integers) -> LikelihoodSums:
-        """Decode a round's combined totals into likelihood sums on the standardised scale."""
+        """Decode the information matrix, score and log-likelihood for standardised predictors from a round's sums.
+
+        `combined` holds these sums over all organisations as fixed-point integers.
+        """
         numbers = Reader(encoding.from_steps(combined[: self.likelihood_count], BITS))
         matrix = np.zeros((self.columns, self.columns))
         upper = np.triu_indices(self.columns)
@@ -452,9 +478,10 @@ class SharedRegression(MultiRoundStudy):
         return self.version > VERSION
 
     def crude_row(self, row: Row) -> Float64:
-        """Return the coefficient weights for a table row's unadjusted estimate; zeros if it has none.
+        """Return the coefficient weights that give the unadjusted estimate in a row of the results table.
 
-        The weights are in the units of `Row.form`.
+        They are the row's contrast without its interaction terms, in the columns' original units. All are 0 if the row
+        has no unadjusted estimate, as for an interaction or a subgroup.
         """
         if len(row.term.factors) > 1 or row.where or row.why or not self.univariable.blocks:
             return np.zeros(len(self.design))
@@ -476,7 +503,7 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def center(self) -> float:
-        """Return the value subtracted from a linear regression's outcome to standardise it; 0 for other kinds."""
+        """Return the value subtracted from a linear regression's outcome to standardise it; 0 in other regressions."""
         return float(self.terms.scaling[self.target.name][0]) if self.kind == LINEAR else 0.0
 
     @cached_property
@@ -485,7 +512,11 @@ class SharedRegression(MultiRoundStudy):
         return float(self.terms.scaling[self.target.name][1]) if self.kind == LINEAR else 1.0
 
     def evaluate(self, model: Model) -> dict[str, float]:
-        """Return the length of the last Newton step once the analysis is complete, and 1 before that."""
+        """Return the convergence metric of a committed model: the length of the last Newton step, or 1 if unfinished.
+
+        The analysis is unfinished until the fit has converged and all further sums, such as those for standardised
+        risks, have been collected. The metric is 0 if there was nothing to fit.
+        """
         state, _ = self.read(model)
         if state.phase == STOPPED and not state.matrices:
             return {STEP: 0.0}  # no column is left, and nothing will follow

@@ -36,11 +36,13 @@ class Stages:
         """The length of the shared state: the count of finished stages, whether this round adds one, and the totals."""
 
     def known(self, shared_state: Float64, combined: encoding.Integers) -> Known:
-        """Decode the combined totals of all stages that a committed model has completed, by name.
+        """Decode, by name, all the sums over organisations that a committed model has collected so far.
+
+        They are collected in stages, one stage per federated round.
 
         Args:
-            shared_state: The model's shared state for the stages, `length` numbers.
-            combined: The model's combined totals for the stages, `max_totals` numbers.
+            shared_state: The part of the model that repeats the sums of earlier stages, `length` numbers.
+            combined: The fixed-point sums of the model's own round, `max_totals` numbers.
         """
         if not self.stages:
             return {}
@@ -51,15 +53,25 @@ class Stages:
         return known
 
     def due(self, known: Known) -> Mapping[str, int]:
-        """Return the names and sizes of the totals in the first unfinished stage; {} if all stages are finished."""
+        """Return the name and length of each array that the next round must sum; {} if all have been collected.
+
+        `known` holds the arrays that earlier rounds have summed, by name.
+        """
         return next((stage for stage in self.stages if not stage.keys() <= known.keys()), {})
 
     def needs_fit(self, known: Known) -> bool:
-        """Return whether the next stage of totals can be computed only after the regression has converged."""
+        """Return whether the next sums to be collected need the regression's final coefficients.
+
+        `known` holds the sums that earlier rounds have collected, by name.
+        """
         return self.due(known) in self._later
 
     def shared_state(self, known: Known, *, is_adding: bool) -> Float64:
-        """Encode the progress and the totals of the finished stages as a vector, for the next round's model."""
+        """Return the vector that carries the sums of earlier rounds, `known`, into the next round's model.
+
+        It starts with the number of stages (rounds of summing) that are finished, and with `is_adding`, which says
+        whether the next round collects another.
+        """
         if not self.stages:
             return np.zeros(0)
         finished = [stage for stage in self.stages if stage.keys() <= known.keys()]
@@ -67,7 +79,7 @@ class Stages:
         return np.pad(numbers, (0, self.length - len(numbers)))
 
     def own(self, known: Known, totals: Mapping[str, npt.ArrayLike]) -> encoding.Integers:
-        """Encode an organisation's totals for the next unfinished stage as one vector of fixed-point integers.
+        """Encode an organisation's totals (sums over its records) for the next stage as fixed-point integers.
 
         A stage is a set of totals that are summed in the same round, and that may depend on earlier stages.
 

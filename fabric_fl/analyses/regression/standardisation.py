@@ -31,9 +31,11 @@ ROUNDING = 1 / 12
 
 
 def risk_sizes(settings: int, subgroups: int, columns: int) -> tuple[dict[str, int], ...]:
-    """Return the name and length of each total that organisations send for standardised risks, as three dicts.
+    """Return the name and length of each array that organisations sum to compute standardised risks, as three dicts.
 
-    The dicts hold the totals that are needed before the fit, at the final coefficients, and for robust errors.
+    The dicts list the arrays that are sent before the regression is fitted, those computed at its final coefficients,
+    and those for robust standard errors. `settings` is the number of compared exposure levels or values, `subgroups`
+    the number of subgroups, and `columns` the number of predictors.
     """
     cells = settings * (1 + subgroups)
     at_fit = {"risk people": 1 + subgroups, "risks": cells, "gradients": cells * columns}
@@ -64,7 +66,11 @@ class Risks:
         return 1 + (0 if self.within is None else self.within.groups)
 
     def group_sizes(self, table: Table) -> list[int]:
-        """Return whether an organisation has enough people in each group, and in each group of each subgroup."""
+        """Return four 0/1 flags that say whether an organisation's smallest exposure group has enough people.
+
+        The first two say whether the group has half the minimum cell size, and the full size. The last two say the same
+        of the smallest exposure group within any subgroup.
+        """
         members, least = self.compared.members(table), table.schema.least
         smallest = [
             smallest_group(table.by_group()[chosen], members[chosen], self.compared.groups)
@@ -80,8 +86,8 @@ class Risks:
     def _contributed(self, table: Table, known: Known) -> Float64:
         """Return 0/1 weights that say which of an organisation's records enter the standardised risks.
 
-        The shape is `[sets, records]`, with one row for all people and one per subgroup. A row is all zeros unless
-        the compared groups are large enough, both in this organisation and over all organisations.
+        The shape is `[1 + subgroups, records]`: one row for all people, and one per subgroup. A row is all zeros unless
+        the compared exposure groups have enough people, both in this organisation and over all organisations.
         """
         own, combined = self.group_sizes(table), known["group sizes"]
         overall, subgroups = (bool(own[at] and are_enough(*combined[at : at + 2])) for at in (0, 2))
@@ -116,7 +122,10 @@ class Risks:
         return {name: np.rint(total) for name, total in totals.items()}
 
     def squares(self, own: OwnFit, known: Known) -> Float64:
-        """Return an organisation's summed products of patients' influences on the risks, for robust standard errors."""
+        """Return an organisation's summand of the robust covariance of standardised risks, as a rounded upper triangle.
+
+        The summand is Σ u·uᵀ over its patients, where u holds a patient's influence function values for all the risks.
+        """
         sets = self._contributed(own.records.table, known)
         derivatives = [
             sets @ _counterfactual(own, self.compared, setting, self.unit)[1] for setting in self.compared.settings

@@ -49,7 +49,7 @@ class UnivariableState:
         return vector
 
     def read(self, numbers: Float64) -> UnivariableState:
-        """Deserialise the univariable regressions' progress from a vector; `self` supplies only the array lengths."""
+        """Return a new state parsed from a vector that `numbers()` made, with the same array lengths as this one."""
         ends = np.cumsum([len(getattr(self, field.name)) for field in fields(self)])[:-1]
         return UnivariableState(*np.split(numbers, ends))
 
@@ -92,7 +92,8 @@ class UnivariableModels:
     def first_sums(self, combined: LikelihoodSums) -> list[LikelihoodSums]:
         """Return each univariable regression's information matrix and score for its first Newton step.
 
-        All coefficients are 0 at that point, so these are submatrices and subvectors of the full model's, `combined`.
+        All coefficients are 0 at that point, so the results are submatrices and subvectors of `combined`, which holds
+        the information matrix and score of the regression with all predictors.
         """
         return [
             replace(combined, matrix=combined.matrix[np.ix_(block, block)], score=combined.score[list(block)])

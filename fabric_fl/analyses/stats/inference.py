@@ -87,7 +87,11 @@ def _wald_p_value(chi_squared: float, count: int, freedom: float | None) -> floa
 
 
 def with_interval(value: float, error: float | None, freedom: float | None = None) -> Estimate:
-    """Return a value with the interval that follows from its standard error."""
+    """Return an `Estimate` of `value` with its 95% confidence interval; without an interval if `error` is None.
+
+    `error` is the standard error. The interval uses Student's t with `freedom` degrees of freedom, or the normal
+    distribution if that is None.
+    """
     if error is None:
         return Estimate(value)
     margin = quantile(freedom) * error

@@ -73,7 +73,10 @@ class PeopleCounter:
         return round_keeping_nonzero(several, "several records", self._chance)
 
     def encoded_count(self, members: Mask, label: str, *, exactly_none: bool = False) -> int:
-        """Return a group's rounded count and size flags as one integer that organisations can add; see `GroupCounts`.
+        """Return a group's randomly rounded number of people, packed with two flags into one summable integer.
+
+        The flags say whether the group has half the minimum cell size, and the full size. `GroupCounts` decodes the sum
+        of all organisations' integers.
 
         Args:
             members: Mask of the group's records.

@@ -67,12 +67,12 @@ class Differences:
         guess: Float64,
         people: npt.NDArray[np.int64] | None = None,
     ) -> Self:
-        """Return the sums for a paired t-test, from each record's squared errors under the local and common models.
+        """Return the sums for a paired t-test of a locally trained model against the federated one.
 
         Args:
-            own: Squared errors of the local model, `[records]`.
-            common: Squared errors of the common model.
-            guess: Squared errors of the constant guess.
+            own: Squared error of the locally trained model for each held-out record, `[records]`.
+            common: Squared errors of the federated model.
+            guess: Squared errors of always predicting the mean outcome of the training records.
             people: Index of each record's person, from 0; None if each person has one record.
         """
         nearer: Float64 = own - common
@@ -87,7 +87,7 @@ class Differences:
 
     @property
     def error(self) -> float:
-        """Return the standard error of the summed differences between the two models' squared errors."""
+        """Return the standard error of Σ d, where d is a person's squared error: local model minus federated model."""
         if self.people < 2:
             return math.inf
         spread = max(0.0, self.squares - self.nearer**2 / self.people)
@@ -95,7 +95,7 @@ class Differences:
 
     @property
     def p(self) -> float:
-        """Return the two-sided p-value for the hypothesis that both models are equally good."""
+        """Return the two-sided p-value for equal mean squared errors of the locally trained and the federated model."""
         if not self.error:
             return float(not self.nearer)
         return 1.0 if self.people < 2 else t_p(self.nearer / self.error, self.people - 1)
@@ -110,7 +110,10 @@ class Differences:
 
     @property
     def verdict(self) -> Verdict:
-        """Return which model is better; "none" if the data show no difference, and "few" if too few are held out."""
+        """Return which model has significantly smaller errors: "common" (federated), "own" (local) or "none".
+
+        The result is "few" if too few people were held out to compare the models.
+        """
         if min(self.people, self.others) < MIN_PEOPLE:
             return "few"
         low, high = self.interval
@@ -118,17 +121,21 @@ class Differences:
 
     @property
     def needed(self) -> int | None:
-        """Return the sample size that detects this difference with 80% power; None if it is too large to report."""
+        """Return how many held-out people would detect, with 80% power, the observed gap in squared error.
+
+        The gap is between the locally trained and the federated model. The result is None if the gap is 0, if there are
+        fewer than two people, or if the number is too large to report.
+        """
         if not self.nearer or self.people < 2:
             return None
         number = self.people * (DETECTABLE_Z * self.error / self.nearer) ** 2
         return None if number > _MAX_SAMPLE_SIZE else max(math.ceil(number), MIN_PEOPLE)
 
     def sentence(self, baseline: str, who: str) -> str:
-        """Return in words how the common model's errors compare with the local model's.
+        """Return in words how the federated model's errors compare with those of a locally trained model.
 
         Args:
-            baseline: Phrase for the errors compared with: "your own model's", or "those of their own models".
+            baseline: Phrase for the local model's errors: "your own model's", or "those of their own models".
             who: Plural noun for the counted units, such as "records" or "patients".
         """
         comparison = f"the common model's errors are {self._relative_size_phrase(baseline)}"

@@ -82,7 +82,7 @@ def time_and_groups(terms: DataSpec, time: str | None, by: str | None) -> tuple[
 
 
 def cells_note(target: str) -> str:
-    """Return the note that explains the cells of a survival table."""
+    """Return the footnote that says that a survival table shows the event-free proportion and the number followed."""
     return f"Each cell: the share without {event_of(target)} by then, and how many were watched until then."
 
 
@@ -98,7 +98,10 @@ def names_of(by: Column | None) -> tuple[str, ...]:
 
 
 def group_of(by: Column | None, table: Table) -> Counts:
-    """Return the index of each record's group in `names_of(by)`."""
+    """Return each record's group index: its level of the column `by`, or 0 for all if `by` is None.
+
+    A missing value gets the last index. `names_of(by)` lists the groups' labels in the same order.
+    """
     if by is None:
         return np.zeros(len(table), np.int64)
     values = table.values[by.name]

@@ -161,7 +161,10 @@ class LifeTable(GroupedSurvival):
 
     @property
     def length(self) -> int:
-        """Return the length of the shared state: a flag for a finished first round, and that round's counts."""
+        """Return the length of the vector that carries the first round's summed counts into later rounds.
+
+        The vector starts with a flag that says whether the first round has finished.
+        """
         return 2 + (self.design.groups if self.design else 0) + CELLS
 
     @property
@@ -171,9 +174,10 @@ class LifeTable(GroupedSurvival):
         return max(self.length, groups * (3 * CELLS + 1) + groups * (groups + 3) // 2)
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the progress that every organisation must repeat in its update, given the previous round's model.
+        """Return the vector that carries the life table's progress into the round after the committed model `before`.
 
-        It is all zeros in the first round, and later a 1 followed by the first round's combined counts.
+        It is all zeros in round 1, and later a 1 followed by round 1's counts over all organisations. Every
+        organisation puts an identical copy into its update.
         """
         if before is None:
             return np.zeros(self.length)
@@ -181,7 +185,11 @@ class LifeTable(GroupedSurvival):
         return shared_state if shared_state[0] else np.array([1.0, *map(float, combined[: self.length - 1].tolist())])
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's update: the shared state, followed by its own counts."""
+        """Return an organisation's update for a life table, for the round after the committed model `before`.
+
+        Round 1 sends group sizes and rounded event counts, from which the time steps are chosen. Round 2 sends the
+        events and censored records per group and step, and the log-rank sums, after a copy of round 1's summed counts.
+        """
         shared_state = self.expected_state(before)
         if not shared_state[0]:
             return self.pack_update(shared_state, np.array([*self.counted(table), *self._events(table)], object))
@@ -209,9 +217,10 @@ class LifeTable(GroupedSurvival):
         return table.values[self.time.name].astype(np.int64)
 
     def _ends(self, table: Table) -> Counts:
-        """Return how each record's follow-up ends: `EVENT`, censored early (`WITHIN`), or at the study's end (`LAST`).
+        """Return a code for how each record's follow-up ends: with the event, or with one of two kinds of censoring.
 
-        The organisation's latest time counts as the study's end only if enough records are censored at that time.
+        The codes are `EVENT`, `LAST` (censored at the organisation's latest time) and `WITHIN` (any other censoring).
+        `LAST` is used only if the records censored at that time reach the minimum cell size.
         """
         times, died = self._times(table), table.values[self.target.name] == 1
         last = ~died & (times == times.max(initial=0))
@@ -230,7 +239,10 @@ class LifeTable(GroupedSurvival):
         return round_series(counts.tolist(), f"{self.target.name} by {self.time.name}", self.chance)[::-1]
 
     def steps(self, shared_state: Float64) -> Counts:
-        """Return the index of the last time interval in each life table step, chosen from the event counts."""
+        """Return where each time step of the life table ends, as an index among the 64 short intervals of follow-up.
+
+        Intervals are merged into steps with enough events each, using the first round's event counts in `shared_state`.
+        """
         event_counts = shared_state[-CELLS:].astype(np.int64)
         steps = steps_of(event_counts.tolist(), self.terms.schema.least, self.organisations)
         if len(steps) == 1 and self.terms.counts is not None:
@@ -243,22 +255,25 @@ class LifeTable(GroupedSurvival):
         return np.array(steps, np.int64)
 
     def _counted_cells(self) -> tuple[Counts, Counts]:
-        """Return the borders of the time column's 64 cells in the initial counts, and the people in each cell."""
+        """Return the 65 bin boundaries and 64 counts of the histogram of follow-up times counted before the task."""
         low, high = self.time.bounds
         counted = np.zeros(CELLS, np.int64) if self.terms.counts is None else self.terms.counts[self.time.name][1:]
         return low + (high - low) * np.arange(CELLS + 1) // CELLS, np.asarray(counted)
 
     def _followed_beyond(self, part: int) -> int:
-        """Return the number of people who were followed beyond a time interval, from the initial counts."""
+        """Return the number of people whose follow-up lasted beyond the time interval with the index `part`.
+
+        The number is read from the histogram of follow-up times that was counted before the task.
+        """
         cells, counted = self._counted_cells()
         return int(counted[cells[:-1] >= self.borders[part + 1]].sum())
 
     def _only_step_end(self, event_counts: Counts, end: int) -> int:
-        """Choose the time interval at which a life table with only one step ends.
+        """Return the index of the interval at which a life table ends if its events suffice for only one time step.
 
-        It is the latest interval before which at most half of the people have left observation.
-
-        If that gives too few events, return the first interval by which there are enough.
+        Follow-up is divided into 64 short intervals. The result is the latest interval at whose start at most half of
+        the people have left observation. If too few events have occurred by then, it is the first interval by which
+        there are enough. It is never later than `end`.
         """
         cells, counted = self._counted_cells()
         gone = np.array([counted[cells[1:] <= start].sum() for start in self.borders[:-1]])
@@ -272,7 +287,7 @@ class LifeTable(GroupedSurvival):
         return self.by if verdicts is not None and verdicts.kept.any() else None
 
     def result(self, model: Model) -> LifeTableResult:
-        """Return the curves and the log-rank test from the second round's combined totals."""
+        """Return the life table's survival curves and log-rank test, from the summed counts in a committed model."""
         shared_state, combined = self.unpack_model(model)
         names, steps, reader = names_of(self.compared(shared_state)), self.steps(shared_state), Reader(combined)
         counts = reader.take(len(names) * (3 * len(steps) + 1)).astype(np.int64).reshape(len(names), -1)
@@ -333,7 +348,7 @@ class LifeTable(GroupedSurvival):
         )
 
     def _limits(self, result: LifeTableResult, unit: str) -> Iterator[str]:
-        """Yield a note for curves that end early, with the reason."""
+        """Yield a footnote for survival curves that end early because over half of those at risk left observation."""
         ended: dict[int, list[str]] = {}
         for curve in result.curves:
             if curve.left and len(curve.end) < len(result.borders) - 1:
@@ -351,10 +366,10 @@ class LifeTable(GroupedSurvival):
 
 
 def _borders(low: int, reached: int, high: int) -> Iterator[int]:
-    """Yield the borders of the 64 time intervals.
+    """Yield the 65 boundaries that divide follow-up time, from `low` to `high`, into a life table's 64 short intervals.
 
-    Seven eighths of the intervals cover the observed follow-up, however late a time the schema allows. The others leave
-    room for an analysis that is repeated after longer follow-up.
+    At least seven eighths of the intervals cover the observed follow-up, which ends at `reached`. The others leave room
+    for an analysis that is repeated after longer follow-up.
     """
     parts = CELLS - CELLS // 8
     if (reached - low) * CELLS > (high - low) * parts:
@@ -364,12 +379,13 @@ def _borders(low: int, reached: int, high: int) -> Iterator[int]:
 
 
 def steps_of(event_counts: Sequence[int], least: int, organisations: int) -> list[int]:
-    """Merge time intervals into life table steps with enough events each; return each step's last interval.
+    """Merge short time intervals into life table steps with enough events; return each step's last interval index.
 
-    Steps are chosen from the end, because a long step loses least at the start, when few records are censored.
+    Steps are chosen from the end backwards, so that any surplus lengthens the first step. A long step costs the least
+    accuracy there, because few records are censored early.
 
     Args:
-        event_counts: Events in each time interval, rounded to base 3.
+        event_counts: Events in each time interval, summed from counts that were rounded to multiples of three.
         least: Minimum true number of events per step. If it cannot be guaranteed, there are no steps.
         organisations: Number of organisations whose rounded counts were added.
     """
@@ -387,7 +403,10 @@ def steps_of(event_counts: Sequence[int], least: int, organisations: int) -> lis
 
 
 def headings(ends: Sequence[float]) -> list[float]:
-    """Return the times that head a survival table's columns: well-spaced step ends that are near round numbers."""
+    """Return the times to show as a survival table's column headings, chosen from the time steps' `ends`.
+
+    The chosen times are near round numbers, and at least a twelfth of the follow-up apart.
+    """
     last, chosen = max(ends, default=0.0), [0.0]
     for time in round_times(last) if ends else ():
         end = min(ends, key=lambda end: abs(end - time))

@@ -61,7 +61,8 @@ class GroupedSurvival(MultiRoundStudy):
     def counted(self, table: Table) -> list[int]:
         """Return an organisation's number of records, followed by its counts of people in each group to be compared.
 
-        The counts of people are rounded and encoded for summing; see `GroupCounts`.
+        Each count of people is randomly rounded, and packed into one integer with flags that say whether the group
+        reaches the minimum cell size. `GroupCounts` decodes the sums of these integers.
         """
         if self.design is None:
             return [len(table)]
@@ -130,7 +131,7 @@ class Curves(GroupedSurvival):
 
     @property
     def length(self) -> int:
-        """Return the length of the shared state, which holds the first round's counts."""
+        """Return the length of the vector that carries the first round's counts of records and groups into round 2."""
         return 1 + self.design.groups
 
     @property
@@ -139,7 +140,11 @@ class Curves(GroupedSurvival):
         return max(self.length, self.by_group.count)
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's update: the shared state, followed by its counts of groups or events."""
+        """Return an organisation's update: its group sizes in round 1, then its event and censoring counts per step.
+
+        The update starts with a copy of round 1's counts over all organisations, or with zeros in round 1. `before` is
+        the previous round's committed model.
+        """
         shared_state = self.expected_state(before)
         if before is None:
             return self.pack_update(shared_state, np.array(self.counted(table)))
@@ -151,7 +156,7 @@ class Curves(GroupedSurvival):
         return self.design.select(shared_state[1:].astype(np.int64), self.terms.schema.least)
 
     def _study(self, verdicts: Verdicts) -> Survival:
-        """Return the grouped Kaplan-Meier analysis, or the overall one if fewer than two groups are large enough."""
+        """Return the Kaplan-Meier analysis by group, or of all records if fewer than two groups have enough people."""
         return self.by_group if verdicts.kept.any() else self.overall
 
     def report(self, model: Model) -> Report:
@@ -170,7 +175,10 @@ class Curves(GroupedSurvival):
         return replace(report, title=title, notes=(*report.notes, *self.notes(verdicts), *flow.notes), flow=flow)
 
     def counted_by(self, model: Model) -> Survival:
-        """Return the Kaplan-Meier analysis, grouped or overall, that can decode a committed model's counts."""
+        """Return the Kaplan-Meier analysis whose layout matches the event counts in a committed model.
+
+        That is the analysis by group, or the one of all records if fewer than two groups were large enough.
+        """
         return self._study(self._verdicts(self.unpack_model(model)[0]))
 
 

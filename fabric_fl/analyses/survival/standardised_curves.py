@@ -37,12 +37,14 @@ from fabric_fl.data.values import Mask
 
 
 def curve_sizes(times: int, settings: int, subgroups: int = 0, columns: int = 0) -> tuple[dict[str, int], ...]:
-    """Return the names and sizes of the totals for standardised survival curves, as one dict per stage.
+    """Return the names and lengths of the arrays that are summed for standardised survival curves, as four dicts.
 
-    Cox-adjusted curves need the fitted model for the third stage, and add a fourth.
+    Each dict is collected in a separate round: how long follow-up lasts; the counts of events and people at risk; the
+    curves; and the variances of Cox-adjusted curves, which is empty for unadjusted ones. Cox-adjusted curves need the
+    fitted model for the last two.
 
     Args:
-        times: Number of times in the grid.
+        times: Number of candidate time points.
         settings: Maximum number of curves.
         subgroups: Maximum number of subgroups.
         columns: Number of the Cox model's predictors; 0 if the curves are not adjusted.
@@ -80,9 +82,9 @@ class StandardisedCurves:
     organisations: int
 
     def end(self, known: Known) -> int:
-        """Return the index in the time grid at which the survival curves must end at the latest; 0 if there are none.
+        """Return the index of the latest candidate time that the survival curves may reach; 0 if there are no curves.
 
-        No curves are computed if a patient has several records (periods) with different values in a model column.
+        There are no curves if a model column changes between the follow-up periods (records) of one patient.
         """
         return 0 if known["changing"][0] else self.timeline.end(known["reach"].reshape(3, -1))
 
@@ -100,9 +102,9 @@ class StandardisedCurves:
         return totals.reshape(-1, len(self.timeline))[: self.compared.groups]
 
     def _risks(self, known: Known, steps: Steps) -> Float64:
-        """Return each curve's risk at the end of each time step, as a weighted sum over organisations.
+        """Return each group's cumulative risk at the end of each time step, `[groups, steps]`.
 
-        The result has the shape `[settings, steps]`.
+        Each value is a weighted sum over organisations, not yet divided by the total weight.
         """
         settings = len(self.compared.settings)
         risks = known["curves"][: settings * len(steps.ends)].reshape(settings, -1)
@@ -131,7 +133,10 @@ class StandardisedCurves:
         return replace(comparison, time=self.timeline.times[time])
 
     def curves(self, known: Known) -> Curves | None:
-        """Return the survival curves; None if no step or no organisation qualifies."""
+        """Return each group's standardised survival curve, from the organisations' summed risks in `known`.
+
+        The result is None if there are too few events for any time step, or if no organisation contributed.
+        """
         steps, weight = self.steps(known), known["weight"][0]
         if not steps.ends or not weight:
             return None
@@ -207,10 +212,12 @@ class _Groups:
         self.weight = min(self.people, 3 * self.smallest)
 
     def reach(self, borders: Integers, least: int) -> Float64:
-        """Return what the organisation can contribute to the survival curves at each time in `borders`, `[3, times]`.
+        """Return this organisation's weight and group-size flags at each time in `borders`, `[3, times]`.
 
-        The rows are the organisation's weight, and two flags that say whether its smallest group has half, and all,
-        of the minimum cell size (`size_flags`). All three are 0 once follow-up has ended in any group.
+        Their sums over all organisations decide where the averaged survival curves end. The weight is that of the
+        organisation's curves in the average. The flags say whether its smallest group has half the minimum cell size
+        `least`, and the full size. All three are 0 if that group has less than half, and after follow-up has ended in
+        any group whose curve has not reached 0.
         """
         some, many = size_flags(self.smallest, least)
         reaches = np.full(len(borders), bool(some))
@@ -258,12 +265,15 @@ class OwnCurves:
         self._label = f"{table.schema.target} by {time}, {mix.compared.name}"
 
     def totals(self, known: Known, columns: Sequence[str], fit: OwnFit | None = None) -> dict[str, Any]:
-        """Return the organisation's totals for the next round of the standardised survival curves, by name.
+        """Return, by name, the arrays that this organisation sends next for the standardised survival curves.
+
+        Successive rounds sum how long follow-up lasts, the events and people at risk, the weighted curves, and, for
+        Cox-adjusted curves, their variances.
 
         Args:
-            known: The combined totals so far.
+            known: The arrays of earlier rounds, summed over all organisations.
             columns: The names of the columns that the curves depend on.
-            fit: The Cox model, from the third stage of adjusted curves on.
+            fit: The fitted Cox model applied to the organisation's records; None until adjusted curves need it.
         """
         reach = self._all.reach(self._borders, self._least)
         if "reach" not in known:
@@ -324,7 +334,11 @@ class OwnCurves:
         return np.asarray(np.min([each.reach(self._borders, self._least)[1:] for each in self._subgroups], axis=0))
 
     def _influence_products(self, influence: Float64) -> Float64:
-        """Return the rounded upper triangle of Σ u·uᵀ over patients, where u is a patient's summed influence."""
+        """Return this organisation's cluster-robust covariance terms for some estimates, as a rounded upper triangle.
+
+        `influence` holds each record's influence function values, `[records, estimates]`. The result is Σ u·uᵀ over
+        patients, where u is the sum of the rows of one patient's records.
+        """
         influence = by_person(self._observed.people, influence)
         return np.asarray(np.rint(triangle(influence.T @ influence)))
 
@@ -354,7 +368,11 @@ class OwnCurves:
         }
 
     def _subgroup_totals(self, known: Known, horizon: int | None) -> dict[str, Any]:
-        """Return the organisation's weighted risks at the horizon in each subgroup; {} if groups are too small."""
+        """Return this organisation's Kaplan-Meier risks by subgroup and exposure group at the time index `horizon`.
+
+        The risks are multiplied by the organisation's weight in the subgroup, and come with these weights and with
+        variance terms. The result is {} without subgroups or a horizon, or if a group has too few people.
+        """
         if not self._subgroups or horizon is None or not self._subgroup_reach()[0, horizon]:
             return {}
         if not are_enough(*known["subgroup reach"].reshape(2, -1)[:, horizon]):
@@ -428,7 +446,10 @@ class _CoxCurve:
         return np.append(0.0, np.cumsum(self._hazards))[self._sets.until(times)]
 
     def _derivatives(self, time: int) -> Float64:
-        """Return each person's term in the derivative of mean survival by the cumulative baseline hazard."""
+        """Return the derivative of each record's survival at `time` with respect to the cumulative baseline hazard.
+
+        Each is divided by the number of records, so that their sum is the derivative of the mean survival.
+        """
         return np.asarray(
             -np.exp(-self._cumulative_baseline_hazard(time) * self._ratios) * self._ratios / len(self._ratios)
         )

@@ -69,11 +69,14 @@ class Timeline:
         return len(self.times)
 
     def end(self, reach: Float64) -> int:
-        """Return the index of the last grid time up to which enough organisations follow every group; 0 if none.
+        """Return the index of the last time at which enough organisations still follow every group; 0 if there is none.
+
+        These organisations must have at least 90% of the initial total weight, and large enough groups.
 
         Args:
-            reach: For each time, sums over the organisations whose follow-up lasts that long: their weights and
-                their two `size_flags`, `[3, times]`.
+            reach: Three sums, for each candidate time, over the organisations whose follow-up lasts that long, `[3,
+                times]`: their weights in the averaged curves, how many have half the minimum cell size in every group,
+                and how many have the full size.
         """
         weight, some, many = reach
         goes_on = (weight >= _CONTRIBUTING * weight[0]) & are_enough(some, many)
@@ -82,12 +85,13 @@ class Timeline:
         return max(int(np.argmin(np.append(goes_on, False))) - 1, 0)
 
     def steps(self, end: int, events: Float64, at_risk: Float64) -> Steps:
-        """Choose the times at which curves are published, so that each step has enough events in every group.
+        """Choose the times at which survival curves are published, so that each step has enough events in every group.
 
-        A first step up to the horizon may have fewer than `least` events in a group.
+        The result also names the horizon, the time at which risks are compared, if there is one. The first step needs
+        enough events only over all groups together.
 
         Args:
-            end: The last possible time.
+            end: Index of the last candidate time that may be chosen.
             events: Rounded counts of the events up to each time, `[groups, times]`.
             at_risk: Rounded counts of the people still observed at each time, `[groups, times]`.
         """
@@ -120,12 +124,13 @@ class Timeline:
 
 
 def last_observed(low: int, high: int, counted: Sequence[int] | None) -> int:
-    """Return the approximate end of follow-up, from the initial counts.
+    """Return the approximate end of follow-up, from the histogram of follow-up times counted before the task.
 
     Args:
         low: The earliest time that the schema allows.
         high: The latest time that the schema allows.
-        counted: The number of missing times, then the count in each of 64 cells; None without initial counts.
+        counted: The number of missing times, then the counts in 64 equally wide bins from `low` to `high`. If it is
+            None, the result is `high`.
     """
     cells = [cell for cell, number in enumerate(counted or ()) if cell and number]
     return low + (high - low) * max(cells, default=CELLS) // CELLS
@@ -140,9 +145,10 @@ def events_needed(least: int, organisations: int) -> int:
 
 
 def _grid(column: Number, observed: int, high: int) -> Iterator[tuple[int, Time]]:
-    """Yield the candidate times for survival curves at round numbers, each after its value in the column's coding.
+    """Yield round-numbered candidate times for survival curves, each as (integer stored in the time column, `Time`).
 
-    If two times have the same coded value, the one that is yielded later is the rounder number.
+    `observed` is the end of follow-up, and `high` the latest time that the schema allows. If two times have the same
+    stored integer, the one that is yielded later is the rounder number.
     """
     scale, unit = 10**column.decimals, _plural_unit(column)
     year = _IN_A_YEAR.get((column.unit or "").lower().removesuffix("s"))
@@ -164,9 +170,9 @@ def _grid(column: Number, observed: int, high: int) -> Iterator[tuple[int, Time]
 
 
 def _multiples(step: int, observed: float, highest: float) -> Iterator[int]:
-    """Yield grid times: every multiple of `step` within the follow-up, then a few sparser ones beyond it.
+    """Yield candidate times for survival curves: each multiple of `step` during follow-up, then a few sparser ones.
 
-    `observed` and `highest` are the end of follow-up and the latest allowed time, counted in steps.
+    `observed` is the end of follow-up, and `highest` the latest time that the schema allows, both divided by `step`.
     """
     last = math.ceil(observed)
     stride = max(1, math.ceil((highest - last) / _SPARE))

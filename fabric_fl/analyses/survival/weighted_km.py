@@ -73,7 +73,11 @@ class WeightedCurves(GroupedSurvival):
 
     @cached_property
     def stages(self) -> Stages:
-        """Return the names and sizes of the totals that each round sums: counts, follow-up, events and curves."""
+        """Return the schedule of the arrays that organisations sum in each of the four rounds.
+
+        The rounds sum group sizes; how long follow-up lasts; events and people at risk; and the curves with the
+        log-rank statistics.
+        """
         groups = max_settings(self.by) or 1
         reach, events, curves, _ = curve_sizes(len(self.timeline), groups)
         counts = {"groups": 1 + (self.design.groups if self.design else 0), "people": 1, "outcomes": 1}
@@ -81,7 +85,7 @@ class WeightedCurves(GroupedSurvival):
 
     @property
     def length(self) -> int:
-        """Return the length of the state that all organisations write identically into each round's model."""
+        """Return the length of the vector that carries earlier rounds' sums into each new round."""
         return self.stages.length
 
     @property
@@ -90,26 +94,34 @@ class WeightedCurves(GroupedSurvival):
         return self.stages.max_totals
 
     def known(self, model: Model | None) -> Known:
-        """Return the totals that a committed model holds; none for the initial model."""
+        """Return, by name, the sums over all organisations that a committed model holds; {} if `model` is None."""
         return {} if model is None else self.stages.known(*self.unpack_model(model))
 
     def expected_state(self, before: Model | None) -> Float64:
-        """Return the progress that every organisation must repeat in its update, given the previous round's model.
+        """Return the vector that carries the analysis's progress into the round after the committed model `before`.
 
-        It includes the combined totals of all earlier rounds; see `Stages.shared_state`.
+        It holds all earlier rounds' sums over the organisations. Every organisation puts an identical copy into its
+        update, so that the newest model is enough to continue.
         """
         known = self.known(before)
         return self.stages.shared_state(known, is_adding=bool(self.stages.due(known)))
 
     def mix(self, known: Known) -> StandardisedCurves:
-        """Return the object that computes the standardised curves: per large enough group, or one for everyone."""
+        """Return the `StandardisedCurves` that averages the organisations' Kaplan-Meier curves.
+
+        It has a curve for each group with enough people, according to the summed counts in `known`. If fewer than two
+        groups have enough, it has one curve for everyone.
+        """
         verdicts, compared = self.verdicts(known["groups"][1:]), None
         if self.design is not None and self.by is not None and verdicts is not None:
             compared = levels_of(self.design, verdicts, self.by, with_unknown=True)
         return StandardisedCurves(self.timeline, compared or ComparedColumn(), None, False, self.organisations)
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's update: the shared state, followed by its own totals."""
+        """Return an organisation's update with its counts or weighted curves for the round after the model `before`.
+
+        The update starts with a copy of the earlier rounds' sums over all organisations.
+        """
         known = self.known(before)
         return self.pack_update(
             self.expected_state(before), self.stages.own(known, self._local_totals(table, known) if len(table) else {})
@@ -239,7 +251,7 @@ def _median(times: list[float], curve: Curve) -> str:
 
 
 def _is_robust(known: Known) -> bool:
-    """Return whether some patients have several records, so that the log-rank test must be clustered by patient."""
+    """Return whether some patients have several records, so that the log-rank test needs a cluster-robust variance."""
     return bool(known["people"][0] < known["groups"][0])
 
 

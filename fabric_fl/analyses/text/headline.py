@@ -19,7 +19,10 @@ from fl_chaincode.records import Task
 
 
 def analysis_in(task: Task) -> Analysis | None:
-    """Return the analysis that a task computes, or that its initial counts are for; None for other tasks."""
+    """Return the `Analysis` that describes a task's statistical analysis in words; None if the task has none.
+
+    For a preliminary task that only counts records, the result describes the analysis that will follow it.
+    """
     describe, terms = kind_of(task.model.kind).analysis, terms_of(task.data)
     if not describe or terms is None:
         return None
@@ -42,12 +45,13 @@ def headline(task: Task, report: Report | None, context: Context | None = None) 
 
 
 def prediction_headline(terms: DataSpec, outcome: Outcome, benefit: Report | None = None) -> Headline:
-    """Return how well a trained model predicts.
+    """Return the headline that says how well a trained model predicts on held-out records.
 
     Args:
-        terms: The task's terms.
-        outcome: What validators measured on held-out records.
-        benefit: The totals of all organisations' held-out records after the last model; see `tabular.benefit.task`.
+        terms: The task's data specification, which includes its schema.
+        outcome: The model's quality as the validators measured it.
+        benefit: The report of the final evaluation on all organisations' held-out records (see `tabular.benefit.task`).
+            If it is given and has rows, its accuracy is reported instead.
     """
     return (
         _benefit_headline(terms, outcome, benefit)
@@ -81,7 +85,11 @@ def _validator_headline(terms: DataSpec, outcome: Outcome) -> Headline:
 
 
 def _benefit_headline(terms: DataSpec, outcome: Outcome, benefit: Report) -> Headline:
-    """Return the headline with a model's accuracy and the constant guess's, on the combined held-out records."""
+    """Return the headline that compares a model's accuracy with always guessing the commonest outcome.
+
+    `benefit` holds the numbers of correct predictions on all organisations' held-out records. If it has none, the
+    headline is the validators' sentence from `outcome`.
+    """
     records, right, always = (benefit.facts[name] for name in ("records", "right_common", "right_guess"))
     usual = commonest_outcome(terms)
     numbers = f"Measured on {records:,.0f} held-out records."
@@ -92,9 +100,10 @@ def _benefit_headline(terms: DataSpec, outcome: Outcome, benefit: Report) -> Hea
 
 
 def _differs_from_guess(outcome: Outcome) -> bool:
-    """Return whether a model's accuracy differs significantly from the constant guess's on the same records.
+    """Return whether a model's accuracy differs significantly from that of always guessing the commonest outcome.
 
-    The test is paired. The share of discordant records is not known, so the sum of both error rates bounds it.
+    The test is paired, as both are measured on the same records. The proportion of records on which only one of the two
+    is correct is unknown, so the sum of both error rates is used as its upper bound.
     """
     if outcome.examples is None or outcome.guess is None:
         return False

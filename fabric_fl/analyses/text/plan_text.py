@@ -101,7 +101,7 @@ def _population_clause(plan: Plan) -> Iterator[str]:
 
 
 def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
-    """Yield the plan's clauses about what is computed, and whether the result may name a cause."""
+    """Yield the analysis plan's clauses about what is computed, and whether the result may be worded as causal."""
     analysis, kind = analysis_in(task), plan.model.get("kind", task.model.kind)
     yield f"a model of the kind {kind} learns from these columns" if analysis is None else analysis.planned()
     yield from filter(None, [horizon_clause(terms, plan)])
@@ -121,7 +121,7 @@ def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
 
 
 def _example_total(schema: Schema) -> str:
-    """Return a phrase for a typical total that an organisation sends, such as "how many had diabetes"."""
+    """Return a phrase, such as "how many had diabetes", as an example of a count that an organisation sends."""
     target = next((column for column in schema.columns if column.name == schema.target), None)
     return f"how many had {as_words(target.name)}" if isinstance(target, YesNo) else "how many there are"
 

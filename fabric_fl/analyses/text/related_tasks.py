@@ -44,7 +44,7 @@ def look_of(ledger: FLLedger, task: Task) -> int:
 
 
 def _brought(ledger: FLLedger, task: Task) -> dict[str, int]:
-    """Return the number of complete records of each holder in a linked analysis; empty for any other task."""
+    """Return how many records each organisation submitted for linkage, by name; {} if no linked result exists."""
     number = 0 if task.crossing is None else ledger.latest_model(task.id).round
     if not number:
         return {}

@@ -58,11 +58,13 @@ def test_holdout_share_keeps_duplicates_together_if_most_records_differ(share, c
 def test_held_out_records_stay_held_out_when_new_ones_change_whether_few_differ(sizes, tmp_path, caplog):
     random = np.random.default_rng(0)
     x, y = random.integers(0, 2, (sizes[0], 7)) * 1.0, random.integers(0, 2, sizes[0])
-    before = HoldoutFraction(0.2, HoldoutMemory(tmp_path)).chosen([(x, y)])
+    before = HoldoutFraction(0.2, HoldoutMemory(tmp_path)).holdout_mask([(x, y)])
     were_few = bool(caplog.text)
     caplog.clear()
     more = random.normal(size=(9000, 7)) if were_few else random.integers(0, 2, (sizes[1], 7)) * 1.0
-    after = HoldoutFraction(0.2, HoldoutMemory(tmp_path)).chosen([(x, y), (more, random.integers(0, 2, len(more)))])
+    after = HoldoutFraction(0.2, HoldoutMemory(tmp_path)).holdout_mask(
+        [(x, y), (more, random.integers(0, 2, len(more)))]
+    )
 
     assert bool(caplog.text) != were_few
     assert after[: len(x)][before].all()

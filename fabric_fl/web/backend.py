@@ -38,7 +38,7 @@ class RecomputedRound:
 
 @dataclass(frozen=True)
 class Devices:
-    """An organisation's own machines.
+    """The devices that train on an organisation's behalf in cross-device learning.
 
     Attributes:
         all: The devices, ordered by name.
@@ -50,7 +50,7 @@ class Devices:
 
 
 class Invitation(Protocol):
-    """A file that invites one organisation."""
+    """An invitation for one organisation to join the network, which is sent to it as a file."""
 
     @property
     def ends(self) -> datetime.date:
@@ -63,7 +63,10 @@ class Invitation(Protocol):
 
 
 class NewcomerAddress(Protocol):
-    """A newcomer's address, to which this organisation's programs will connect."""
+    """The address of a peer or blob store of an organisation that asks to join the network.
+
+    If that organisation is admitted, this organisation's programs will connect to the address.
+    """
 
     @property
     def what(self) -> str:
@@ -126,7 +129,10 @@ class MembershipProposal(Protocol):
 
 
 class Members(Protocol):
-    """The membership operations that `fabric_fl.network` implements."""
+    """The interface with which the web server invites, admits and dismisses organisations, or leaves the network.
+
+    `fabric_fl.network` implements it.
+    """
 
     def invite(self, guest: str, contact: str = "", *, model: bytes = b"", page: str = "") -> Invitation:
         """Create an invitation file for a new organisation.

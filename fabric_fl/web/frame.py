@@ -32,7 +32,7 @@ _MAX_NUMBER = 99_999_999
 
 @dataclass(frozen=True, kw_only=True)
 class Frame:
-    """What every template can use, beside the fields of its `Page`."""
+    """The template variables that every page gets in addition to its own, such as the user and the CSRF token."""
 
     path: str
     """The page's address, with its query."""
@@ -79,7 +79,7 @@ class ErrorPage(NonRefreshingPage):
 
 
 class Pages:
-    """Renders pages inside their frame.
+    """Renders and caches the web interface's pages, inside the layout that they all share.
 
     Args:
         service: Shared state, with the copy of the ledger.

@@ -167,10 +167,10 @@ def _latest_report(ledger: FLLedger, task: Task, models: Callable[[Task], Commit
 
 
 class _AnalysisLookup:
-    """Looks up an analysis, and related ones on the same data, on the ledger.
+    """Reads from the ledger what a manuscript needs about an analysis, and about other analyses of the same data.
 
     Args:
-        ledger: The contract.
+        ledger: The client that queries the ledger.
     """
 
     def __init__(self, ledger: FLLedger) -> None:

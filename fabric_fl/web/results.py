@@ -35,15 +35,15 @@ _CACHE_SIZE = 128
 
 @dataclass(frozen=True)
 class Result:
-    """What a question has found so far.
+    """The latest result of an analysis or training task.
 
     Attributes:
         headline: The result in words; None if there is none yet.
         report: The results table of an analysis.
-        curves: The table of survival curves that an earlier version computed in a second task.
-        benefit: The table that compares the common model with each organisation's own.
-        problem: Why a model cannot be fetched or read; "" if all were.
-        is_unreachable: Whether fetching has failed, so that other models may fail, too.
+        curves: The table of survival curves, if an earlier release computed them in a separate task.
+        benefit: The table that compares the federated model with models that each organisation trained on its own data.
+        problem: Why a model cannot be fetched or read; "" if there is no such problem.
+        is_unreachable: Whether a model could not be fetched, so that fetching others may fail too.
     """
 
     headline: Headline | None = None
@@ -55,10 +55,10 @@ class Result:
 
 
 class Results:
-    """Reads the results of questions, and remembers them.
+    """Computes and caches the results of analyses and training tasks for the web pages.
 
     Args:
-        organisation: Fetches models; None if these pages have no connection.
+        organisation: Fetches committed models from blob stores; None if the web server has no such connection.
     """
 
     def __init__(self, organisation: Organisation | None) -> None:

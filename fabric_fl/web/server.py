@@ -35,7 +35,7 @@ _PUBLIC_HOST = re.compile(r"([A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9A-F
 
 
 class ListeningError(FabricFLError):
-    """The page cannot be served there."""
+    """The web server cannot listen with the given address, host name or TLS certificate."""
 
     code = "FL-COORDINATOR-LISTEN"
     remedy = "Pass an address of this computer with --host, or omit --host to serve this computer only."

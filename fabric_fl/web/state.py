@@ -33,7 +33,7 @@ Health = Callable[[], Sequence[Finding]]
 
 
 class CopyMissing(FabricFLError):  # noqa: N818 -- it names the condition
-    """The copy of the ledger is being made."""
+    """The web server's local copy of the ledger cannot be read yet, usually because it is still being built."""
 
     code = "FL-COORDINATOR-COPY"
     remedy = "Ask again in a moment."

@@ -19,13 +19,13 @@ from fl_chaincode.caller import Caller
 
 @dataclass(frozen=True)
 class OwnWork:
-    """The names of the questions that the organisation has not joined yet, by how far its people have got with them.
+    """The organisation's local progress in taking part in tasks, as sets of task names.
 
     Attributes:
-        begun: A data manager has added a table and chosen to take part.
-        to_approve: An approver has to decide.
-        declined: An approver has declined.
-        stuck: Taking part has stopped until a data manager does something.
+        begun: The tasks for which a data manager has started a job (`participant run`).
+        to_approve: The tasks whose approval request awaits an approver's decision.
+        declined: The tasks in `begun` that an approver has declined, or whose approval was withdrawn.
+        stuck: The tasks in `begun` whose job has stopped, and needs a person's attention.
     """
 
     begun: frozenset[str] = frozenset()
@@ -54,14 +54,14 @@ def own_work(workspace: Workspace | None, jobs: JobStore | None) -> OwnWork:
 
 @dataclass(frozen=True)
 class View:
-    """The consortium as one reader sees it.
+    """The context in which a page about tasks is built: a ledger snapshot, and who is looking at the page.
 
     Attributes:
         snapshot: A snapshot of the copy of the ledger.
-        caller: The reader's organisation.
-        results: Reads committed models.
-        roles: The reader's roles.
-        own: State of the organisation's own work on open questions.
+        caller: The identity of the user's organisation, in whose name the ledger is queried.
+        results: Computes tasks' results from their committed models.
+        roles: The user's roles.
+        own: Which tasks have a local job, a pending approval request or an approver's refusal.
     """
 
     snapshot: Snapshot

@@ -141,7 +141,10 @@ def issue(ledger: FLLedger, to: str, amount: int, request_id: str) -> ActionResu
 
 
 def vote_on_order(ledger: FLLedger, buyer: str, order: str, outcome: str) -> ActionResult[Order]:
-    """Vote to settle or to refund an order of compute, and do so if a majority of the consortium has voted for it."""
+    """Vote on a disputed order of a compute service, and carry out the outcome if it now has a majority.
+
+    `outcome` is "settle", which pays the provider, or "refund", which returns the tokens to the buyer.
+    """
     ledger.vote_on_order(buyer, order, outcome)
     try:
         record = ledger.decide_order(buyer, order, outcome)
@@ -466,13 +469,13 @@ def set_budget(
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> ActionResult[None]:
-    """Erase a patient from the organisation's local records of the tables that earlier analyses have used.
+    """Erase a patient from the local copies of tables that the organisation has kept from earlier analyses.
 
     The returned message does not repeat the patient's name.
 
     Args:
         ledger: The ledger, which says which tasks are running.
-        private: The organisation's private folder, in which those records are stored.
+        private: The organisation's private folder, in which those copies are stored.
         name: The patient's name or number, as written in the column that identifies patients (the schema's `group`).
     """
     from fabric_fl.jobs.table_copies import forget_patient as forget

@@ -40,14 +40,15 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class RunInputs:
-    """The data and settings with which an organisation takes part: the arguments of `participant run`.
+    """The data and settings with which an organisation takes part in a task: the arguments of `participant run`.
 
     Attributes:
         settings: The organisation's participant.json.
-        data: A table, a packed folder or arrays; None if devices hold the data, or the organisation has none.
+        data: The path of a table, of a folder of examples packed into one file, or of NumPy arrays; None if devices
+            hold the data, or the organisation has none.
         holdout: A file with the held-out records, or the share to hold out.
-        reading: The table's reading options.
-        is_log: Whether the file is a log of decisions.
+        reading: The options for parsing the table and mapping its columns.
+        is_log: Whether `data` holds logged decisions, for offline reinforcement learning.
         options: The same arguments as command-line words, for commands that messages suggest.
     """
 
@@ -89,12 +90,12 @@ class RunInputs:
 
 @dataclass(frozen=True)
 class Examination:
-    """The result of `examine`, which is small enough to be returned from another process.
+    """What a dry run of a task on local data yields for an approval request; small enough to pass between processes.
 
     Attributes:
-        basis: The digests that an approval would cover.
+        basis: The digests of the task, the parsing options and the data, to which an approval would be tied.
         preview: A preview of what would be sent from a table; None for other data.
-        export: The sketch that recognises a newer export of the table.
+        export: A sample of the table's row hashes, to recognise an updated version of it; None for other data.
     """
 
     basis: ApprovalDigests
@@ -143,7 +144,8 @@ def request_approval(
         inputs: The data and settings with which the organisation would take part.
         by: The person who requests the approval.
         table_name: The table's display name; by default the file's name.
-        contributors: The other people who have added the table or mapped its columns. They count as its preparers.
+        contributors: The other people who have added the table or mapped its columns. Like `by`, they do not count as
+            the second person whom an approval needs.
         read: The function that dry-runs the task on the data. A web server passes one that uses a subprocess.
 
     Raises:
@@ -192,7 +194,9 @@ def decline(ledger: FLLedger, task: str) -> str:
 
 
 class ApprovalCheck:
-    """Checks that an approval covers an organisation's data for a question. Create it before the data is read.
+    """Checks that an approver has approved the local data with which an organisation is about to join a task.
+
+    Create this object before the data are read, so that it can detect a file that changes in the meantime.
 
     Args:
         workspace: The organisation's workspace.

@@ -42,12 +42,14 @@ KNOWING, OUTSIDE = "A person who knows a patient very well", "Anyone outside the
 
 @dataclass(frozen=True)
 class ApprovalDigests:
-    """The digests that an approval covers. If one changes, a new approval is needed.
+    """The digests of the task, parsing options and data that an approver approves.
+
+    If one of them changes, a new approval is needed.
 
     Attributes:
-        plan: The task's digest. For an analysis with a plan, the plan's digest, which also covers the tasks that
-            compute its initial counts and its curves.
-        match: The digest of the reading options and the holdout.
+        plan: The digest of the task. For an analysis with a plan, only the planned parts are hashed, so that the digest
+            also covers the helper tasks that compute its column histograms and its survival curves.
+        match: The digest of the options for parsing the table, together with the holdout.
         table: The digest of the table's bytes; "" if devices hold the data, or the organisation has none.
     """
 
@@ -76,9 +78,10 @@ class ApprovalDigests:
 def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
     """Return the SHA-256 digest of those parts of a task that an approver approves.
 
-    For an analysis with a statistical analysis plan, these are the data specification, the trainers and the secure
-    aggregation settings. The column histograms and the scaling are omitted from the specification, as they are added
-    only after the organisations have joined. For any other task, the whole task record is hashed.
+    For an analysis with a statistical analysis plan, these are the data specification with that plan, the trainers,
+    whether updates are masked, and the number of masking groups. The column histograms and the scaling are omitted from
+    the specification, as they are added only after the organisations have joined. For any other task, the whole task
+    record is hashed.
 
     Args:
         task: The task.
@@ -97,19 +100,19 @@ def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
 
 @dataclass(frozen=True)
 class Statement:
-    """The sentences that an approver reads and approves, by section.
+    """The text that an approver reads before letting the organisation share data in a task, by section.
 
     Attributes:
-        title: The question that the approver decides.
+        title: The heading, which asks whether the organisation may take part in the task.
         about: The task's creator, the other organisations, and the number of records.
         plan: What is to be computed.
         match: How the organisation's columns are mapped to the schema.
-        stays: What stays in the organisation.
-        leaves: What is sent to the others.
+        stays: Which data never leave the organisation.
+        leaves: What is sent to the other organisations.
         known: What all members will know.
         learn: Pairs of who could learn more than that, and what they could learn.
-        earlier: What can be learnt together with earlier questions on the same records, and warnings about the
-            organisation's patients.
+        earlier: The other tasks that the organisation has joined, what could be learnt by combining tasks, and warnings
+            about the organisation's patients.
         records: The number of records that take part; None if no table was read, as when devices hold them.
     """
 

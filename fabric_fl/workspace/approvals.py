@@ -73,19 +73,19 @@ class PendingDeclaration:
 
 @dataclass(frozen=True)
 class ApprovalRequest:
-    """A request for an approval.
+    """A request that an approver of the organisation let it join a task and share data in it.
 
     Attributes:
-        task: The question's name.
+        task: The task's name.
         statement: The text of the approval page that the approver reads.
-        basis: The digests that the approval would cover.
+        basis: The digests of the task, the parsing options and the data, to which the approval would be tied.
         by: The name of the person who made the request.
         at: The time of the request, in UTC.
-        secret: The HMAC key of the page's digest, in hex.
-        declares: The declaration that the approval makes; None if the task accepts undeclared data.
-        hands: Everyone who added or matched the table, or made the request. None of them counts as the independent
-            second person of the two-person rule.
-        export: The sketch that recognises a newer export of the table; None for other data.
+        secret: The HMAC key with which `digest` is computed, in hex.
+        declares: The declaration of the data's purpose that approving writes to the ledger; None if none is needed.
+        hands: Everyone who added the table, mapped its columns or made the request. None of them counts as the
+            independent second person of the two-person rule.
+        export: A sample of the table's row hashes, to recognise an updated version of it; None for other data.
     """
 
     task: str
@@ -119,10 +119,11 @@ class ApprovalRequest:
         return hashlib.sha256("\n".join(lines).encode()).digest()
 
     def is_about(self, task: Task) -> bool:
-        """Return whether this approval request was made for the given task, and the task has not changed since.
+        """Return whether this approval request applies to the given task, by comparing the digests from `plan_digest`.
 
-        The stored digest of the task is compared with a fresh one. A request that an earlier release stored, which is
-        recognised by its empty field `hands`, is compared using that release's way of computing the digest.
+        For an analysis with a plan, a request made for the preliminary task that collects column histograms therefore
+        also applies to the main task. A request that an earlier release stored, which is recognised by its empty field
+        `hands`, is compared using that release's way of computing the digest.
         """
         return self.basis.plan == plan_digest(task, is_first_formula=not self.hands)
 
@@ -137,17 +138,17 @@ class ApprovalRequest:
 
 @dataclass(frozen=True)
 class Decision:
-    """An approver's decision about a request.
+    """An approver's decision on whether the organisation may share data in a task.
 
     Attributes:
-        what: approved, refused or taken back.
+        what: "approved", "refused" or "taken back" (a withdrawn approval).
         asked: The request that was decided.
         who: The approver's name.
         how: How the decision was made: with a passkey or a certificate, or on paper.
         at: The time of the decision, in UTC.
         why: The reason for declining or withdrawing.
-        newer: Whether newer exports of the same table are approved, too.
-        proof: What the passkey has signed, for an auditor.
+        newer: Whether the approval also applies to later, updated versions of the same table.
+        proof: The passkey's signature on the approval and the nonce that it signed, for an auditor; None without one.
     """
 
     what: str
@@ -172,7 +173,7 @@ class Decision:
 
 
 class Answer(Enum):
-    """Whether the organisation may take part in a question."""
+    """Whether an organisation's approvers let it join a task: yes, no, not yet, or no approval is needed."""
 
     YES = "yes"
     NO = "no"
@@ -182,7 +183,11 @@ class Answer(Enum):
 
 @dataclass(frozen=True)
 class Consent:
-    """An answer, and the decision behind it: the approval for YES, the refusal for NO, otherwise the latest one."""
+    """Whether approvers let the organisation join a task (`answer`), with the approver's decision that says so.
+
+    `decision` is the approval for `Answer.YES`, and the refusal or withdrawal for `Answer.NO`. Otherwise it is the
+    latest decision on the task, or None if there is none.
+    """
 
     answer: Answer
     decision: Decision | None = None
@@ -423,10 +428,11 @@ class Approvals:
         )
 
     def decide_ending(self, by: Actor, *, confirms: bool) -> None:
-        """Confirm or decline the proposal to make approvals optional.
+        """Confirm or decline an administrator's proposal that the organisation may join tasks without an approval.
 
         Raises:
-            ApprovalError: There is no proposal, or the person who decides is not independent of the proposer.
+            ApprovalError: There is no proposal; or `by` confirms it, but is the proposer, or one of the two made the
+                other's invitation link and so could log in as them.
         """
         proposer = self.ending_proposed_by()
         if proposer is None:

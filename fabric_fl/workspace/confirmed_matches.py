@@ -23,7 +23,7 @@ class ConfirmedMatch:
 
     Args:
         workspace: The organisation's workspace.
-        task: ID of the task, or of its initial counts.
+        task: The ID of the task, or of the preliminary task that collects column histograms for it.
     """
 
     def __init__(self, workspace: Workspace, task: str) -> None:

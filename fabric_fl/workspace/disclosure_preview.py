@@ -33,18 +33,18 @@ _MAX_RARE = 4  # A category with at most this many people gets a warning.
 
 @dataclass(frozen=True)
 class DisclosurePreview:
-    """A preview of what an organisation would send from its table.
+    """A preview of what an organisation would send from its table if it joined a task.
 
     Attributes:
         schema: The schema with which the table was read.
-        counts: The initial counts to send; empty if the task needs none.
-        sent_before: Whether these counts were sent before, so that the file is not counted again.
+        counts: The column histograms to send; empty if the task needs none.
+        sent_before: Whether these histograms were sent before, so that they are not computed from the file again.
         records: The number of records that would be used.
         held_out: The number of further records that would be held out.
         unread: Headers of the file that the schema does not name.
         warnings: Warnings about the organisation's own patients, to read before it joins; a sentence or two each.
-        small_groups: Groups of too few people who share several properties, the smallest first.
-        obstacle: Message, code and remedy of what would keep the organisation from joining.
+        small_groups: Combinations of column values that too few people share, the smallest group first.
+        obstacle: The message, code and remedy of an error that would keep the organisation from joining, or None.
     """
 
     schema: Schema

@@ -24,7 +24,7 @@ _DRAFT, TASK, SCHEMA = "draft.json", "task.yaml", "schema.yaml"
 
 
 class DraftMissing(FabricFLError):  # noqa: N818 -- what it is
-    """A draft question does not exist."""
+    """A draft analysis does not exist, or another person has written it."""
 
     code = "FL-DRAFT-UNKNOWN"
     remedy = "Add the table again."
@@ -32,17 +32,17 @@ class DraftMissing(FabricFLError):  # noqa: N818 -- what it is
 
 @dataclass(frozen=True)
 class Draft:
-    """A question that is being written.
+    """An analysis that an analyst prepares in the web interface, to send it to other organisations.
 
     Attributes:
-        file: The table's ID in the workspace.
+        file: The ID of the analyst's data table in the workspace.
         name: The table's display name.
         person: The name of the author, who is the only one to see the table's records.
         since: When the draft was begun, in UTC.
         asked: MSP ids of the invited organisations; empty until they are chosen.
         until: The last day on which an organisation can join.
         message: The author's message to the other organisations.
-        task: The ID under which the question was sent; "" until then.
+        task: The ID of the analysis's task once the draft has been sent; "" until then.
         person_id: The author's ID; empty for a draft that an earlier version stored.
     """
 
@@ -65,7 +65,7 @@ class Draft:
 
 
 class Drafts:
-    """The draft questions in one organisation's workspace."""
+    """Stores the analyses that analysts prepare in the web interface, in one organisation's workspace."""
 
     def __init__(self, workspace: Workspace) -> None:
         """Use the drafts in this workspace."""

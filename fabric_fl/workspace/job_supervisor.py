@@ -63,10 +63,10 @@ PartError = JobError
 
 @dataclass(frozen=True)
 class DesiredJob:
-    """A job that should be running until its task has ended.
+    """A stored request that a `participant run` process (a job) should keep running until its task has ended.
 
     Attributes:
-        task: The task's id, as people know it.
+        task: The task's name.
         words: The command-line options of `participant run`.
         person: The name of the person who started the job.
         since: The time at which it was started, in UTC.
@@ -84,11 +84,11 @@ class DesiredJob:
 
 @dataclass(frozen=True)
 class JobState:
-    """The state of an organisation's job for one task.
+    """The state of an organisation's job (its `participant run` process) for one task.
 
     Attributes:
-        name: runs, waits (to be started again), needs (a person), or done.
-        desired: The desired job; None if the job was started only at the command line.
+        name: "runs", "waits" (to be started), "needs" (a person's attention) or "done".
+        desired: The stored request that the job should run; None if the job was started only at the command line.
         job: The running process; None if there is none.
         exit_status: The exit status of the previous process; None if it left none, as when it was killed.
     """
@@ -100,7 +100,7 @@ class JobState:
 
 
 class JobStore:
-    """The desired jobs of one organisation, and their states.
+    """Stores which `participant run` processes (jobs) an organisation wants to run, and reports their states.
 
     Args:
         workspace: The organisation's workspace.
@@ -122,7 +122,7 @@ class JobStore:
     ) -> DesiredJob:
         """Record that the organisation's job for a task, a `participant run` process, should run until the task ends.
 
-        This only writes a file. `JobSupervisor` reads it and starts the process.
+        This starts no process: `JobSupervisor` reads the stored request, and starts it.
 
         Args:
             task: The task's ID.
@@ -236,10 +236,10 @@ class _Backoff:
 
 
 class JobSupervisor:
-    """Starts every desired job that is not running, and restarts it with exponential backoff.
+    """Keeps the requested `participant run` processes (jobs) running, and restarts them with exponential backoff.
 
     Args:
-        jobs: The organisation's desired jobs.
+        jobs: The stored requests that say which jobs should run.
         tables: The organisation's stored tables. A table is deleted when its tasks have ended.
         command: The command that runs a job, without the task and its options.
         clock: A monotonic clock, in seconds.

@@ -21,11 +21,11 @@ _MAPPINGS_FILE, _MISSING_WORDS_FILE = "match.json", "nothing.json"
 
 @dataclass(frozen=True)
 class TableChoice:
-    """The table and reading options that were chosen for a task.
+    """The data table that a user chose for a task, and how to parse it.
 
     Attributes:
         file: The table's ID in the workspace; "" if none was added.
-        said: The table's reading options.
+        said: The options for parsing the table and mapping its columns.
         hands: The people who gave these options.
     """
 
@@ -35,7 +35,7 @@ class TableChoice:
 
 
 class ChoiceStore:
-    """The saved table choices and column mappings in one organisation's workspace."""
+    """Stores which table a user chose for each task and how to parse it, and column mappings to propose again."""
 
     def __init__(self, workspace: Workspace) -> None:
         """Use the choices in this workspace."""

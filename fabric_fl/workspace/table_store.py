@@ -77,7 +77,7 @@ class StoredTable:
 
 
 class TableWriter:
-    """A table that is being written.
+    """Writes an incoming table to the workspace chunk by chunk, within the size limit and the quota.
 
     Attributes:
         size: Bytes that were written.

@@ -59,13 +59,13 @@ class PeopleError(FabricFLError):
 
 @dataclass(frozen=True)
 class Actor:
-    """A person who adds a table, asks or decides.
+    """A user's identity, as it is recorded when they add a table, request an approval or decide on a request.
 
     Attributes:
         name: The person's display name.
-        id: A colleague's ID, or `certificate:` and the name in a certificate. It is empty if only the name is known:
-            at the command line, and in what earlier versions stored.
-        linked_by: IDs of the people who could have made this person's passkey, because they made the link.
+        id: The ID of the user's account, or `certificate:` and the name in their certificate. It is empty if only the
+            name is known: at the command line, and in what earlier versions stored.
+        linked_by: IDs of the people who could log in as this person, because they made this person's invitation link.
     """
 
     name: str
@@ -114,7 +114,7 @@ class Passkey:
 
 @dataclass(frozen=True)
 class Colleague:
-    """A user whom an administrator has invited.
+    """A user account of the web interface, which an administrator has created by inviting a colleague.
 
     Attributes:
         id: A permanent ID, which does not change with the name.
@@ -124,7 +124,8 @@ class Colleague:
         invited: The SHA-256 of the token in an unused invitation link; "" if there is none.
         until: The time at which that link expires, in seconds since 1970.
         linked_by: IDs of the people who made this person's invitation link, and so could have made the passkey.
-        link_makers: IDs of the people behind the unused invitation link. They become `linked_by` when the link is used.
+        link_makers: IDs of the person who made the unused invitation link, and of anyone who could log in as that
+            person. They become `linked_by` when the link is used.
     """
 
     id: str
@@ -143,7 +144,7 @@ class Colleague:
 
     @property
     def actor(self) -> Actor:
-        """This user's name and ID as an `Actor`, which is stored to record who added a table or asked for approval."""
+        """This user as an `Actor`, which records who added a table, or made or decided an approval request."""
         return Actor(self.name, self.id, self.linked_by)
 
 

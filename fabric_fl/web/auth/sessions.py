@@ -321,7 +321,10 @@ class Authenticator:
 
 
 class ExpiringStore:
-    """A thread-safe store of strings that expire. Only a successful log-in adds one."""
+    """A thread-safe, in-memory store of strings that expire, for log-in tickets and answered log-in challenges.
+
+    Entries are added only by successful log-ins, so failed attempts use no memory.
+    """
 
     def __init__(self) -> None:
         self._kept: dict[str, tuple[str, float]] = {}

@@ -22,7 +22,7 @@ _TOP = 34
 
 @dataclass(frozen=True)
 class Figure:
-    """One picture, as SVG."""
+    """One figure of a journal manuscript, with its name, its caption and its SVG."""
 
     name: str
     caption: str

@@ -20,14 +20,14 @@ from fl_chaincode.records import Task
 
 @dataclass(frozen=True)
 class BeingCounted:
-    """A question whose own task does not exist yet, because its initial counts are still being collected.
+    """The progress of the preliminary task that collects column histograms, while the main task does not exist yet.
 
     Attributes:
-        task: The ledger's record of the counting task.
+        task: The ledger's record of the preliminary task.
         missing: Organisations that have not joined yet.
-        counted: Whether the combined counts are available.
+        counted: Whether the histograms over all organisations are available.
         declined: Organisations that have declined to take part.
-        has_ended: Whether the counting task ended before the counts were available.
+        has_ended: Whether the preliminary task has ended without the main task being created.
     """
 
     task: dict[str, Any]

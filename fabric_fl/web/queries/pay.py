@@ -84,7 +84,11 @@ class Pay:
 
 @dataclass(frozen=True)
 class SpanPart:
-    """The ranges (lowest, highest) of one organisation's payments and scores in a span. Scores are in millionths."""
+    """The ranges (lowest, highest) of one organisation's payments and scores over the rounds of a `PaidSpan`.
+
+    `marks` is the range of its updates' scores, and `grades` that of its cumulative ratings, both in millionths.
+    `training` and `checking` are the ranges of the tokens paid for training and for work as a validator.
+    """
 
     msp_id: str
     paid: tuple[int, int]

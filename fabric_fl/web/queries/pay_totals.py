@@ -17,14 +17,14 @@ _TASKS = 8
 
 @dataclass(frozen=True)
 class Totals:
-    """Sums by MSP ID over some settled rounds.
+    """Each organisation's scores and payments, by MSP ID, summed over rounds of a task that have been paid out.
 
     Attributes:
         task: The task.
-        rounds: The rounds that were added.
-        scores: In millionths, only for organisations that have a score.
-        training: Tokens for training.
-        checking: Tokens for checking.
+        rounds: The rounds that are included in the sums.
+        scores: The sums of the updates' scores, in millionths; only for organisations that have a score.
+        training: The tokens paid for training.
+        checking: The tokens paid for work as a validator.
     """
 
     task: Task

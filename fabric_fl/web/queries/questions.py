@@ -42,7 +42,7 @@ class Progress:
 
     @property
     def is_open(self) -> bool:
-        """Whether the question can still get a result: it is waiting, stopped or running."""
+        """Whether the analysis or training task can still get a result: its stage is waiting, stopped or running."""
         return self.stage in (WAITING, STOPPED, RUNNING)
 
 

@@ -33,7 +33,7 @@ class Tick:
 
 @dataclass(frozen=True)
 class Row:
-    """One row of the table.
+    """One row of an analysis's results table, with the position of its estimate and interval in the chart.
 
     Attributes:
         cells: The row's formatted cells.
@@ -50,7 +50,10 @@ class Row:
 
 @dataclass(frozen=True)
 class Line:
-    """A group's survival curve. `at_risk` has a number for each tick of the time axis; None after the curve's end."""
+    """The survival curve of one group of patients, laid out as SVG paths for the curve and its confidence band.
+
+    `at_risk` has the number of patients at risk at each tick of the time axis; None after the curve's end.
+    """
 
     name: str
     style: str

@@ -364,13 +364,13 @@ def may_decide(request: Request, organisation: Organisation | None, decision: st
 
 
 class Buttons:
-    """Builds the POST routes for decisions.
+    """Builds the POST routes behind the buttons with which users act for their organisation, as in voting or paying.
 
     Args:
-        service: Shared state, used to wait until the copy of the ledger has the decision.
-        organisation: The organisation for which decisions are made.
-        outcomes: Stores each outcome for the next page.
-        users: The user store, whose log records who decided what.
+        service: Shared state, used to wait until the local copy of the ledger shows the action's effect.
+        organisation: The organisation in whose name the actions are performed.
+        outcomes: Stores each action's result as a flash message for the next page.
+        users: The user store, whose log records who did what.
     """
 
     def __init__(self, service: Service, organisation: Organisation, outcomes: Outcomes, users: UserStore) -> None:

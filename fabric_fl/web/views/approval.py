@@ -36,13 +36,15 @@ from fabric_fl.workspace.users import APPROVER, DATA_MANAGER
 
 @dataclass(frozen=True)
 class PasskeyChallenges:
-    """What a colleague's passkey signs; all empty for a person who logs in with a certificate.
+    """The WebAuthn challenges that an approver's passkey can sign to approve a request to share data.
+
+    All fields are empty for a user who has logged in with a certificate.
 
     Attributes:
         number: A nonce, so that a signature cannot be replayed.
-        challenge: The challenge for approving this table.
-        challenge_newer: The challenge for an approval that also covers newer exports.
-        keys: The IDs of the colleague's passkeys.
+        challenge: The challenge for approving exactly the table in the request.
+        challenge_newer: The challenge for an approval that also covers later, updated versions of that table.
+        keys: The IDs of the approver's passkeys.
     """
 
     number: str = ""
@@ -53,7 +55,7 @@ class PasskeyChallenges:
 
 @dataclass(frozen=True, kw_only=True)
 class ApprovalPage(NonRefreshingPage):
-    """What would leave the organisation, for an approver to decide."""
+    """The page on which an approver reads what the organisation would disclose in a task, and approves or declines."""
 
     template = "approval.html"
 

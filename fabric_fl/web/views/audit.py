@@ -33,10 +33,10 @@ _KEPT = 50
 
 @dataclass(frozen=True)
 class Recomputation:
-    """The progress of a recomputation.
+    """The progress of an audit that recomputes a task's rounds and compares the results with the ledger.
 
     Attributes:
-        number: The round, or None for all.
+        number: The number of the round to recompute; None for all rounds.
         all: How many rounds there are to compute.
         problem: Why the recomputation failed; "" if it has not.
     """
@@ -51,7 +51,7 @@ class Recomputation:
 
 @dataclass(frozen=True, kw_only=True)
 class ProofPage(Page):
-    """The page on which a task's rounds are recomputed."""
+    """The page on which a user audits a task by recomputing its rounds, and sees whether they match the ledger."""
 
     template = "proof.html"
 
@@ -64,11 +64,11 @@ class ProofPage(Page):
 
 
 class Recomputations:
-    """Runs one recomputation at a time, in a background thread.
+    """Audits tasks by recomputing their rounds in a background thread, one audit at a time, and tracks the progress.
 
     Args:
         organisation: The connection that recomputes rounds.
-        changed: Called whenever there is something new to show.
+        changed: Called whenever an audit's progress changes, to refresh open pages.
         begun: Called when a recomputation starts, so that the page can refresh immediately.
     """
 

@@ -109,7 +109,7 @@ def current_calculator(ledger: FLLedger, organisation: Organisation, task: Task)
 
 @dataclass(frozen=True, kw_only=True)
 class CalculatorPage(NonRefreshingPage):
-    """A task's calculator on a separate page."""
+    """The page on which a user enters one person's values, and a task's model predicts that person's outcome."""
 
     template = "calculator.html"
 

@@ -23,7 +23,7 @@ _LONGEST = 60
 
 @dataclass(frozen=True, kw_only=True)
 class ComparePage(Page):
-    """Training tasks beside each other."""
+    """The page that compares training tasks: their metric curves, and the settings in which they differ."""
 
     template = "compare.html"
 

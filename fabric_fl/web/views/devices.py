@@ -23,7 +23,10 @@ _SHOWN = 500
 
 @dataclass(frozen=True)
 class ShownDevice:
-    """A device as the page shows it."""
+    """One row in the list of the devices that train on the organisation's behalf.
+
+    `called` is the time since the device's last contact, as text. `share` is its share of the last round's examples.
+    """
 
     name: str
     state: str
@@ -35,7 +38,7 @@ class ShownDevice:
 
 @dataclass(frozen=True, kw_only=True)
 class DevicesPage(Page):
-    """The organisation's own devices."""
+    """The page that lists the devices that train on the organisation's behalf, and their states."""
 
     template = "devices.html"
 

@@ -44,30 +44,31 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class ClosingReport:
-    """A report about a task that has ended, or about its rounds so far.
+    """A task's final report, with its aim, result, contributions and payments; for a running task, the state so far.
 
     Attributes:
         task: The ledger's record of the task.
         head: The task's current status.
-        question: The question that its models answer; "" if the task has no data specification.
+        question: A sentence that says what the task is meant to find out; "" if it has no data specification.
         outcome: The models' quality; None before the first was measured.
-        best: The best model; None where nobody measured a loss.
-        plot: Chart of the metric on which the outcome is based.
+        best: The best model; None if no loss was measured.
+        plot: The chart of the metric by which `outcome` judges the models.
         parts: Each organisation's MSP ID and contribution, the highest paid first.
         names: What the organisations are called, by MSP id.
         table: The results of an analysis; None for other kinds.
-        own: Result of this organisation's own comparison; "" unless it chose to include it.
-        benefit: Sentence about the common model's benefit, or about why it was not computed.
+        own: A sentence that compares the federated model with one trained only on this organisation's data; "" unless
+            the organisation chose to include it.
+        benefit: A sentence on whether the federated model beats locally trained ones, or why that was not computed.
         began: The day of the task's creation; None if it is unknown.
         ended: The day of its newest model.
-        revoked: Warnings: that the result was withdrawn or replaced, or has learnt from data that were revoked.
-        sums: Committed totals from which a browser can recompute an analysis; None if it cannot.
-        curves: Survival curves from a companion task; None if there are none.
+        revoked: Warnings that the result was withdrawn or replaced, or is based on data whose use was revoked.
+        sums: The sums over all records from which a browser can recompute an analysis; None if it cannot.
+        curves: Survival curves that a separate task has computed; None if there are none.
         answer: The result of an analysis in words; None for other kinds.
         contributions: Each organisation's contribution, or why there are none; None for an analysis.
-        payments: What each organisation was paid for training and for checking, including validators that did not
+        payments: What each organisation was paid for training and as a validator, including validators that did not
             train.
-        findings: Whose updates were idle or harmful.
+        findings: Which organisations sent zero, copied or harmful updates.
     """
 
     task: Task
@@ -136,11 +137,11 @@ class ClosingReport:
 
 @dataclass(frozen=True)
 class CommittedTotals:
-    """The data from which a browser recomputes an analysis.
+    """The sums over all organisations' records from which a browser can recompute an analysis's results.
 
     Attributes:
-        model: Bytes of the newest model, whose digest is on the ledger.
-        study: Description of the totals, and the results to compare with.
+        model: The encoded newest model, which holds those sums. Its digest is on the ledger.
+        study: Metadata that say how to interpret the sums, and the results to compare with the recomputed ones.
     """
 
     model: bytes

@@ -46,10 +46,10 @@ _SHOWN = 3
 
 @dataclass(frozen=True)
 class QuestionResult:
-    """A question and its result.
+    """The research question of an analysis and its result, for the home page.
 
     Attributes:
-        question: The question in words; the task's name if it has no plan.
+        question: The research question; the task's name if it has no plan.
         answer: The result in words; None until there is one.
     """
 
@@ -60,13 +60,13 @@ class QuestionResult:
 
 @dataclass(frozen=True)
 class TrainingCard:
-    """A training task on the home page.
+    """The home page's summary of one training task.
 
     Attributes:
-        summary: Its state and its curve.
+        summary: The task's state and progress, and a small chart of its main metric.
         contributions: Each scored organisation's contribution by MSP ID, the highest first.
         unscored: A sentence that says why there are no contributions; None if there are.
-        findings: Whose updates were idle or harmful.
+        findings: Which organisations sent zero, copied or harmful updates.
     """
 
     summary: TrainingSummary
@@ -77,7 +77,7 @@ class TrainingCard:
 
 @dataclass(frozen=True, kw_only=True)
 class HomePage(Page):
-    """What the consortium does, and what waits for the reader."""
+    """The home page: recent training tasks and analyses, the user's pending actions, and the token balance."""
 
     template = "home.html"
 

@@ -35,7 +35,7 @@ _MAX_REQUEST_BYTES = 64 * 1024
 
 @dataclass(frozen=True, kw_only=True)
 class InvitePage(NonRefreshingPage):
-    """The form that makes an invitation."""
+    """The page with the form that creates an invitation for a new organisation to join the network."""
 
     template = "invite.html"
 
@@ -47,7 +47,7 @@ class InvitePage(NonRefreshingPage):
 
 @dataclass(frozen=True, kw_only=True)
 class JoinRequestPage(NonRefreshingPage):
-    """A request to join or leave, on which each member votes."""
+    """The page on which a member votes on a proposal to admit an organisation to the network, or to dismiss one."""
 
     template = "asks.html"
 

@@ -29,13 +29,13 @@ from fl_chaincode.records import ACTIVE, ADD, ADMIT, REINSTATE, REMOVE, SUSPEND,
 
 @dataclass(frozen=True)
 class OpenVote:
-    """A motion as a question to this organisation.
+    """An open motion as the members page shows it, with the votes so far and this organisation's buttons to vote.
 
     Attributes:
-        question: The question.
+        question: The motion, worded as a question to the user.
         votes: The organisations in favour.
         against: The organisations that have voted against it.
-        votes_needed: A sentence with the number of votes that it still needs.
+        votes_needed: A sentence with the number of votes that the motion still needs.
         buttons: The buttons to vote, or to withdraw the vote.
         command: The command that does the same as the buttons.
     """
@@ -64,7 +64,7 @@ class Newcomers:
 
 @dataclass(frozen=True, kw_only=True)
 class MembersPage(Page):
-    """All organisations, and the open votes."""
+    """The page that lists the consortium's organisations, the requests to join it, and the motions open for voting."""
 
     template = "members.html"
 
@@ -86,7 +86,7 @@ class MembersPage(Page):
 
 @dataclass(frozen=True, kw_only=True)
 class MemberPage(Page):
-    """One organisation."""
+    """The page about one organisation: what the ledger records about it, and buttons to propose motions about it."""
 
     template = "participant.html"
 
@@ -98,7 +98,7 @@ class MemberPage(Page):
 
 @dataclass(frozen=True, kw_only=True)
 class LeavePage(Page):
-    """What happens if this organisation leaves."""
+    """The page that explains what happens if this organisation leaves the consortium, and how to leave."""
 
     template = "leave.html"
 

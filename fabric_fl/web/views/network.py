@@ -17,7 +17,7 @@ from fabric_fl.web.state import Service
 
 @dataclass(frozen=True, kw_only=True)
 class OverviewPage(Page):
-    """Whether everything is all right."""
+    """The page with the network's status: health checks, running tasks and recommended next steps."""
 
     template = "overview.html"
 
@@ -29,7 +29,7 @@ class OverviewPage(Page):
 
 @dataclass(frozen=True, kw_only=True)
 class TodoPage(Page):
-    """What there is to do or to decide."""
+    """The page that lists this organisation's pending actions, and the next steps recommended to any organisation."""
 
     template = "todo.html"
 
@@ -51,7 +51,7 @@ class TokensPage(Page):
 
 @dataclass(frozen=True, kw_only=True)
 class PurposePage(Page):
-    """One purpose of data."""
+    """The page about one purpose of data use (as in the GDPR): its tasks, data declarations and privacy budgets."""
 
     template = "purpose.html"
 

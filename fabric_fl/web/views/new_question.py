@@ -59,7 +59,7 @@ _DEFAULT_OPEN_WEEKS = 6
 
 @dataclass(frozen=True, kw_only=True)
 class BeginPage(NonRefreshingPage):
-    """The field for the table of a new question, or of a correction."""
+    """The page on which an analyst chooses the data table for a new analysis, or for correcting an earlier one."""
 
     template = "ask_begin.html"
 
@@ -71,7 +71,7 @@ class BeginPage(NonRefreshingPage):
 
 @dataclass(frozen=True, kw_only=True)
 class AskPage(NonRefreshingPage):
-    """A question with its blanks, what only the analyst can say, and the columns of the table."""
+    """The page on which an analyst completes a draft analysis in a form, and checks the columns found in its table."""
 
     template = "ask.html"
 
@@ -87,7 +87,10 @@ class AskPage(NonRefreshingPage):
 
 @dataclass(frozen=True, kw_only=True)
 class PlanPage(NonRefreshingPage):
-    """The plan in sentences, whom to invite, and what would stop the question later."""
+    """The page on which an analyst reviews a draft's analysis plan, chooses the organisations to invite, and sends it.
+
+    It also shows any error from a dry run of the analysis.
+    """
 
     template = "plan.html"
 
@@ -139,7 +142,7 @@ def ask_routes(
 
 
 class _QuestionHandlers:
-    """The request handlers for drafting and sending a question."""
+    """The HTTP handlers with which an analyst drafts an analysis and sends it to other organisations."""
 
     def __init__(
         self,

@@ -28,7 +28,7 @@ _MAX_INVITATION_BYTES = 1 << 25
 
 
 class Invited(Protocol):
-    """The fields of an invitation that the page shows."""
+    """An invitation to join the network, with the fields that the invited organisation's page shows."""
 
     @property
     def guest(self) -> str:
@@ -37,12 +37,12 @@ class Invited(Protocol):
 
     @property
     def host(self) -> str:
-        """The name of the member that has sent the invitation."""
+        """The name of the member that has invited this organisation to join the network."""
         ...
 
     @property
     def contact(self) -> str:
-        """The contact details of the member that has sent the invitation."""
+        """The contact details of the member that has invited this organisation to join the network."""
         ...
 
     @property
@@ -52,7 +52,7 @@ class Invited(Protocol):
 
 
 class Joining(Protocol):
-    """The state of a newcomer's joining, and the actions that the page offers."""
+    """The interface behind an invited organisation's page for joining the network: its progress and next actions."""
 
     @property
     def invitation(self) -> Invited | None:
@@ -115,7 +115,7 @@ class Joining(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class NewcomerPage(NonRefreshingPage):
-    """The steps from an invitation to the membership."""
+    """The page that guides an invited organisation through the steps of joining the network."""
 
     template = "newcomer.html"
 

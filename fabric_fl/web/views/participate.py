@@ -69,7 +69,7 @@ class JobServices:
         settings: The contents of its participant.json.
 
     Attributes:
-        choices: Users' choices of table and column matching for each question.
+        choices: The table that a user chose for each task, and how its columns are mapped.
         tables: The stored tables.
         jobs: The jobs that should be running.
         supervisor: The supervisor that starts those jobs.
@@ -175,8 +175,8 @@ class JobServices:
     def begin(self, ledger: FLLedger, task: str, inputs: RunInputs, file: StoredTable | None, by: Actor) -> None:
         """Start the organisation's background job (`participant run`) for a task, and request an approval if needed.
 
-        An approval is requested if the organisation requires one, or if an approver has declined the task before. The
-        job then waits for that approval.
+        An approval is requested if the organisation requires one, or if the approvers' latest decision on the task is a
+        refusal or a withdrawal. The job then waits for that approval.
         """
         require_open(ledger, task)
         if self.needs_approval or self.consent(task).answer is Answer.NO:
@@ -207,13 +207,13 @@ def _examine_in_subprocess(task: Task, inputs: RunInputs) -> Examination:
 
 @dataclass(frozen=True)
 class Invitation:
-    """What a question asks of this organisation.
+    """A task that this organisation is invited to join, and the kind of input that it must provide.
 
     Attributes:
-        task: The task that gives the result, or the task of the initial counts while the main task does not exist yet.
+        task: The main task or, until that exists, the preliminary task that collects column histograms for it.
         terms: The task's data specification, which says what its columns mean; None if the task has none.
-        brings: What the organisation must supply: a table, arrays, a log, nothing, or a program of the organisation's
-            own.
+        brings: The kind of input: a table, NumPy arrays, logged decisions for offline reinforcement learning, nothing,
+            or the organisation's own training program.
     """
 
     task: Task
@@ -223,13 +223,14 @@ class Invitation:
 
 @dataclass(frozen=True)
 class Approval:
-    """How far the approval of a question is, if the organisation needs one.
+    """The state of the approval that the organisation needs to join a task, as the page for joining shows it.
 
     Attributes:
         request: The request for approval; None until one is made.
-        approvers: The colleagues who can approve it.
-        is_outdated: Whether the request was about the initial counts, so that the main task needs a new request.
-        is_lacking: Whether the request is not approved.
+        approvers: The names of the users who can approve the request.
+        is_outdated: Whether the request does not apply to the current task, so that a new one is needed. This happens
+            if it covered only the preliminary task that collects column histograms.
+        is_lacking: Whether there is a request, but it is outdated or not approved.
         refusal: The latest decision if it declines the request or withdraws the approval.
     """
 
@@ -242,7 +243,7 @@ class Approval:
 
 @dataclass(frozen=True, kw_only=True)
 class PartPage(Page):
-    """What a question needs, where the organisation's table has it, and how far its participation is."""
+    """The page on which a data manager joins a task: they add a table, map its columns, and start the job."""
 
     template = "part.html"
 

@@ -26,12 +26,13 @@ _ROUNDS = 200
 
 @dataclass(frozen=True)
 class PaymentRow:
-    """One settled round, as it concerns one organisation.
+    """One organisation's score and payment in one round that has been paid out.
 
     Attributes:
-        is_included: Whether its update is in the round's model.
-        score: What the others gave that update, in millionths; None if it was not scored.
-        contribution: Its contribution after the round; None if it has none, or if the task pays by each round's score.
+        is_included: Whether the organisation's update was aggregated into the round's model.
+        score: The score of that update, in millionths; None if it was not scored.
+        contribution: The organisation's cumulative contribution after the round; None if it has none, or if the task
+            pays by each round's score.
     """
 
     round: int
@@ -43,7 +44,7 @@ class PaymentRow:
 
 @dataclass(frozen=True, kw_only=True)
 class PaymentPage(Page):
-    """One organisation's payment in a task."""
+    """The page that explains what one organisation was paid in a task, round by round."""
 
     template = "payment.html"
 

@@ -21,24 +21,24 @@ from fl_chaincode.records import Task
 
 @dataclass(frozen=True)
 class Preview:
-    """A preview of the data that an organisation would disclose for a task.
+    """A printable preview of what an organisation would disclose from its table in a task.
 
     Attributes:
         file: The table's name.
-        organisation: The MSP id.
-        task: The task, or that of its initial counts if it does not exist yet.
-        is_counting: Whether `task` is the task of the initial counts.
+        organisation: The organisation's MSP ID.
+        task: The main task or, until that exists, the preliminary task that collects column histograms for it.
+        is_counting: Whether `task` is that preliminary task.
         schema: What the columns mean.
-        counts: The counts that would be sent; none if the schema already says how numbers are scaled.
-        sent_before: Whether these were sent before, so that the file is not counted again.
+        counts: The column histograms that would be sent; empty if the schema already says how numbers are scaled.
+        sent_before: Whether these histograms were sent before, so that they are not computed from the file again.
         records: How many records of the file would be used.
-        held_out: How many more are kept for validation: no model learns from them.
+        held_out: How many further records would be held out for validation, so that no model trains on them.
         unread: Headers of the file that the schema does not name.
-        names: Registered names, by MSP id.
-        day: On which the page is written, as 2026-01-31.
+        names: The organisations' registered names, by MSP ID.
+        day: The date on which the preview is made, such as 2026-01-31.
         command: The command that regenerates the page.
         warnings: For an analysis, notices about the organisation's own patients that it should read before joining.
-        known: The masked tasks on the ledger.
+        known: The ledger's tasks that use secure aggregation, to say what their sums could reveal together.
     """
 
     file: str

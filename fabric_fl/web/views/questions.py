@@ -131,7 +131,10 @@ def pending_action(view: View, line: QuestionLine) -> PendingAction | None:
 
 
 def _open_question_entry(view: View, question: Question, line: QuestionLine) -> Entry:
-    """Return the list entry of an open question, with the user's next action and any training progress."""
+    """Return the list entry of an unfinished analysis or training task, with the user's next action.
+
+    For a training task, the entry also says how many of the planned models are committed.
+    """
     needed, task = pending_action(view, line), question.task
     is_ours = line.validity.creator == view.caller.msp_id and ANALYST in view.roles
     if needed is None and is_ours and line.progress.stage == stages.STOPPED:
@@ -146,10 +149,10 @@ def _has_valid_result(line: QuestionLine) -> bool:
 
 
 def _answered_question_entries(view: View, lines: dict[Question, QuestionLine]) -> tuple[Entry, ...]:
-    """Return the list entries of finished analyses and training tasks, each with a sentence that states its result.
+    """Return the list entries of finished analyses and training tasks, each with the first sentence of its result.
 
-    The sentence is computed from the task's model, fetched from a blob store. Once one fetch has failed, the remaining
-    entries get no sentence, so that the page does not wait for further timeouts.
+    An analysis's result is computed from its model, which is fetched from a blob store. Once one fetch has failed, the
+    remaining entries get no sentence, so that the page does not wait for further timeouts.
     """
     entries, has_failed = [], False
     for question, line in lines.items():

@@ -39,7 +39,7 @@ _ROLES = {"analyst": ANALYST, "manager": DATA_MANAGER, "approver": APPROVER}
 
 @dataclass(frozen=True, kw_only=True)
 class StartPage(NonRefreshingPage):
-    """The organisation's name, its people, and the other organisations."""
+    """The first-time set-up page: it registers the organisation's name, invites its users and lists other members."""
 
     template = "start.html"
 

@@ -33,7 +33,7 @@ _PAID = 100
 
 @dataclass(frozen=True, kw_only=True)
 class DataPage(Page):
-    """The columns of a task, with their initial counts."""
+    """The page that describes a task's data columns, with their histograms over all organisations."""
 
     template = "data.html"
 
@@ -73,7 +73,7 @@ class RoundsPage(Page):
 
 @dataclass(frozen=True, kw_only=True)
 class RoundPage(Page):
-    """One round."""
+    """The page about one round of a task: what each organisation did in it, and its transactions."""
 
     template = "round.html"
 
@@ -83,7 +83,7 @@ class RoundPage(Page):
 
 @dataclass(frozen=True, kw_only=True)
 class PayPage(Page):
-    """The contributions and payments of a task."""
+    """The page that shows how much each organisation contributed to a task and was paid, in total and by round."""
 
     template = "pay.html"
 
@@ -97,7 +97,7 @@ class PayPage(Page):
 
 @dataclass(frozen=True, kw_only=True)
 class ReportPage(Page):
-    """The closing report of a task."""
+    """The page with a task's final report: its aim, result, contributions and payments."""
 
     template = "report.html"
 

@@ -58,15 +58,16 @@ class Field:
 
 @dataclass(frozen=True)
 class Review:
-    """What a person reads before confirming.
+    """The confirmation step of a token transaction, such as a transfer: what the user reads, and the button.
 
     Attributes:
-        question: What will happen, as a question.
-        effects: What follows from it.
+        question: The transaction, worded as a question to the user.
+        effects: A text about the transaction's consequences.
         button: The text of the button that confirms.
-        command: The arguments of the command that does the same.
+        command: The arguments of the `fabric-fl` command that makes the same transaction.
         spends: Tokens that leave the organisation's balance.
-        fixed: Fields from the ledger that the button also sends, so that it acts only on what the person has read.
+        fixed: Values read from the ledger, such as a payment reference, that are posted with the confirmation. They
+            ensure that the user confirms only what was shown.
     """
 
     question: str
@@ -79,14 +80,14 @@ class Review:
 
 @dataclass(frozen=True)
 class Trade:
-    """A web form for one action with tokens, which the user reviews before confirming it.
+    """The definition of the web form for one kind of token transaction, such as a transfer, an order or an offer.
 
     Attributes:
         review: Returns what the user reads before confirming, given the ledger, the organisation's MSP ID and the
             fields.
-        about: Names of the fields whose values come from the link to the form.
+        about: The names of the fields that are filled from the form's URL, and not by the user.
         fields: The inputs that the user fills in.
-        record: The kind of record that its request creates; None if it changes an existing order or offer.
+        record: The kind of ledger record that the transaction creates; None if it changes an existing order or offer.
     """
 
     title: str
@@ -286,7 +287,7 @@ TRADES: Mapping[str, Trade] = {
 
 @dataclass(frozen=True, kw_only=True)
 class TradePage(NonRefreshingPage):
-    """The form for one use of tokens, or its review."""
+    """The page with the form for a token transaction, such as a transfer or an order, and then its confirmation."""
 
     template = "trade.html"
 

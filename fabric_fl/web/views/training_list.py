@@ -22,17 +22,17 @@ _PAGE = 25
 
 @dataclass(frozen=True)
 class TrainingSummary:
-    """The summary of a training task, for lists.
+    """A training task's row in a list: its state, progress and main metric.
 
     Attributes:
-        question: Its name, its creator, and whether it was withdrawn.
+        question: The task's name and creator, and whether it was withdrawn.
         state: Created, running, finished or cancelled.
         round: The number of its current or last round.
         models: How many models are committed.
         planned: How many models there will be at most.
         waits: What the current round waits for.
-        curve: Its main metric over the rounds; None before a model is measured.
-        errand: What it needs from the reader; None if nothing.
+        curve: A small chart of the main metric over the rounds; None before a model is measured.
+        errand: What the user must do next for the task; None if nothing.
     """
 
     question: QuestionLine

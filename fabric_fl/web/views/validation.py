@@ -40,7 +40,7 @@ from fl_chaincode.records import Model, Task
 
 @dataclass(frozen=True, kw_only=True)
 class CheckPage(NonRefreshingPage):
-    """The page on which an organisation checks a model on its own patients."""
+    """The page on which an organisation validates a task's model on a local table, and can publish the result."""
 
     template = "check.html"
 

@@ -220,7 +220,10 @@ class CAClient:
 
 
 class _AttributeRequest(dict[str, str]):
-    """An attribute request that works both as a dictionary (for the library's enroll) and as an object (reenroll)."""
+    """A request to include an attribute in a certificate, in a form that fabric-sdk-py accepts.
+
+    That library's `enroll` reads it as a dictionary, and its `reenroll` as an object with a `name`.
+    """
 
     @property
     def name(self) -> str:

@@ -18,14 +18,14 @@ from hlf.osutil import http_client
 
 
 class Transport(CAClient):  # type: ignore[misc]  # the library has no types
-    """The library's transport, with Fabric CA's current token format, typed errors and a timeout."""
+    """A subclass of fabric-sdk-py's CA HTTP client, with the CA's current token format, typed errors and a timeout."""
 
     def __init__(self, target: str, ca_certs_path: str | None, *, ca_name: str, timeout: float) -> None:
         super().__init__(target, ca_certs_path, ca_name=ca_name)
         self._timeout = timeout
 
     def generateAuthToken(self, req: Any, registrar: Enrollment) -> Enrollment:  # noqa: N802 -- theirs
-        """Return the registrar's credentials unchanged, where fabric-sdk-py would create an authorisation token.
+        """Override fabric-sdk-py's creation of an authorisation token, and return the registrar's credentials instead.
 
         The token must sign the HTTP request's exact bytes, so `_send` creates it later from these credentials.
         """

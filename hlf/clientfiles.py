@@ -57,7 +57,11 @@ class Server:
 
 @dataclass(frozen=True)
 class Authority:
-    """A Fabric CA. `registrar` is the registrar's enrolment id and secret; set it only for clients that may know it."""
+    """A Fabric CA's name, address and TLS root certificate, to be written into a connection profile.
+
+    `registrar` is the enrolment ID and secret of an identity that may register others. Set it only for clients that
+    may know this secret.
+    """
 
     name: str
     address: str
@@ -79,7 +83,7 @@ class Authority:
 
 @dataclass(frozen=True)
 class Member:
-    """An organisation of the channel."""
+    """A channel member's name, MSP ID, peers and CA, to be written into a connection profile."""
 
     name: str
     msp_id: str

@@ -174,7 +174,7 @@ _deserialize_cached = lru_cache(_CACHE_SIZE)(_deserialize)
 
 @dataclass(frozen=True)
 class SigningIdentity:
-    """An identity together with its private key, which appears in no repr."""
+    """A Fabric identity (MSP ID and certificate) with its private key, so that it can sign. `repr` omits the key."""
 
     identity: Identity
     private_key: ec.EllipticCurvePrivateKey = field(repr=False, compare=False)

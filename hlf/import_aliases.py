@@ -61,7 +61,11 @@ class MovedModules:
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        """Restore the spec of the module's new path and alias its loaded submodules. No code is run again."""
+        """Finish importing a moved module under its old path, without running its code again.
+
+        Python has overwritten the module's `__spec__` with that of the old path, so the original is restored.
+        Submodules that are already loaded are added to `sys.modules` under their old paths too.
+        """
         spec = module.__spec__
         assert spec is not None
         module.__spec__ = spec.loader_state

@@ -62,7 +62,10 @@ def role_principal(msp_id: str, role: str) -> msp_principal_pb2.MSPPrincipal:
 
 
 class _Parser:
-    """A recursive descent parser of signature policies. Like Fabric's, it numbers inner gates' principals first."""
+    """A recursive descent parser of signature policies such as `AND('Org1MSP.peer', 'Org2MSP.peer')`.
+
+    As in Fabric, the principals of a nested expression come before those of the enclosing one in the policy's list.
+    """
 
     def __init__(self, rule: str) -> None:
         self._rule = rule

@@ -35,10 +35,10 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class Endpoint:
-    """A peer or an orderer.
+    """The address and TLS settings of a peer or an orderer, as read from a connection profile.
 
     Attributes:
-        name: Its name in the profile.
+        name: The name of the server's entry in the profile.
         address: ``host:port``.
         tls_ca_certs: Root certificates of the server's TLS certificate, in PEM. None for a connection without TLS.
         server_name: The host name that the server's certificate must have, if it differs from the host in `address`.
@@ -54,10 +54,10 @@ class Endpoint:
 
 @dataclass(frozen=True)
 class Authority:
-    """A Fabric CA.
+    """The settings for connecting to a Fabric CA, as read from a connection profile.
 
     Attributes:
-        name: Its name in the profile.
+        name: The name of the CA's entry in the profile.
         url: ``https://host:port``.
         ca_name: The CA's name in requests. Empty for the server's default CA.
         tls_ca_certs: Root certificates of the CA's TLS certificate, in PEM. None for ``http``.
@@ -79,17 +79,20 @@ class ParticipantFile:
         msp_id: The organisation's MSP id.
         channel: The channel to take part on.
         chaincode: The chaincode's name on that channel.
-        private: The organisation's private folder, which holds its journals and must not be readable by others.
-        store: Location of the blob store in which the organisation publishes.
+        private: The folder for the organisation's confidential working files. Others must not be able to read it.
+        store: Location of the organisation's blob store, in which it publishes models and updates off the ledger.
         stores: Locations of the other organisations' blob stores, by MSP id.
         masked_only: Whether the organisation trains only in masked tasks (secure aggregation).
-        keep: Retention of blobs: "horizon" for as long as each task specifies, or "all" (the default) for ever.
+        keep: How long stored models and updates are kept. With "horizon", each task's retention setting applies. With
+            "all", the default, they are kept for ever.
         store_options: Driver options for remote stores, such as credentials, by the MSP id of the store's owner.
         file: Path of the file that was read.
-        least: The organisation joins no analysis whose schema has a smaller `least` (minimum count). None for no limit.
+        least: The organisation joins no analysis that may disclose counts of fewer records than this. None for no
+            limit.
         alone: Maximum number of the organisation's patients whose combination of an analysis's variables is unique.
             None for no limit.
-        copies: Whether the private folder keeps copies of the tables of running analyses and of the last one.
+        copies: Whether the private folder keeps copies of the data tables that running analyses and the newest
+            analysis use.
         spent: The file that records the privacy budget spent. None for the default in the user's state folder.
         approval: Whether the organisation takes part in a task only after an approver has approved what is sent.
         approval_for_programs: Whether the organisation's Python programs also need approval: `"approval": "always"`.

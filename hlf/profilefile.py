@@ -28,7 +28,10 @@ class ProfileError(FabricError):
 
 @dataclass(frozen=True)
 class Section:
-    """A JSON or YAML object in the profile, with its dotted path (`place`) for error messages."""
+    """A JSON or YAML object in a connection profile, with type-checked access to its fields.
+
+    `place` is the object's dotted path in the file, for error messages.
+    """
 
     file: Path
     place: str

@@ -45,7 +45,7 @@ class NetworkError(RuntimeError):
 
 
 class Network:
-    """Devnet and its chaincodes, started on entry and ended on exit.
+    """A local Fabric-compatible network for tests: a context manager that starts and stops devnet and one chaincode.
 
     Args:
         organizations: Number of organisations: org1, org2, … with Org1MSP, Org2MSP, ….
@@ -54,7 +54,8 @@ class Network:
         directory: Directory for the network's files. None for a temporary one that is removed on exit.
         chaincode: The chaincode's name.
         command: The command that starts one organisation's chaincode process. Files that it names are also looked for
-            in the current directory. With None, devnet runs the chaincode in-process, at half the cost.
+            in the current directory. With None, devnet runs the chaincode in its own process instead, which
+            halves the computing cost.
         inside: The factory of the in-process chaincode, as ``module:name`` in an installed package. It is called with
             all MSP ids.
         environment: Added to each chaincode process's environment.

@@ -49,6 +49,7 @@ def execute(chaincode: Chaincode, transaction: Transaction, message: Message, fe
 
 
 def _serialize_within_size_limit(response: Response) -> bytes:
+    """Serialise a chaincode response, raising `InvalidArgumentError` if it is too large for a message to the peer."""
     serialized = response.serialize()
     if len(serialized) > MAX_PAYLOAD_BYTES:
         raise InvalidArgumentError(f"an answer of {len(serialized)} bytes is larger than a message may be")
@@ -58,11 +59,11 @@ def _serialize_within_size_limit(response: Response) -> bytes:
 def _log_and_build_error_response(
     error: BaseException, transaction: Transaction, message: Message, client_inputs: tuple[bytes, ...]
 ) -> Response:
-    """Log an exception with its origin, and return the error response for the client.
+    """Log an exception that ended a chaincode's transaction, and return the error response for the client.
 
-    The client gets the message of this package's errors, including `RefusedError`. The message of any other exception
-    may be confidential, so it goes only to the operator's log, with `client_inputs` redacted. A peer's error
-    message goes only to the client.
+    The client gets the message of a `CcaasError`, such as `RefusedError`. The message of any other exception may be
+    confidential, so it goes only to the operator's log, with `client_inputs` redacted. The peer's text in a `PeerError`
+    goes only to the client.
     """
     if isinstance(error, PeerError):
         why = f"the peer refused {error.request}"

@@ -4,7 +4,10 @@ import asyncio
 
 
 class Admission:
-    """Count the transactions in flight over all streams. Only the event loop uses it."""
+    """A limit on how many transactions a chaincode server handles at once, counted over all connected peers.
+
+    It is not thread-safe, so call it only from the event loop.
+    """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit

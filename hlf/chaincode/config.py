@@ -16,15 +16,15 @@ class ServerConfig:
     """The settings of a chaincode server.
 
     Attributes:
-        chaincode_id: The package id under which peers installed it, ``label:hash``.
+        chaincode_id: The ID of the chaincode package that the peers have installed, ``label:hash``.
         address: ``host:port`` to listen on; port 0 takes a free one.
         tls: The TLS settings; None to serve without TLS.
         workers: The number of threads that run transactions.
-        max_in_flight: How many transactions may run or wait for a worker; the next is refused with status 503.
-        reply_timeout: How long a call waits for one answer of its peer, in seconds. A peer's own time limit for a
-            transaction is 30 s by default and it answers much sooner, so this only frees what a dead peer holds.
-        drain_timeout: How long running transactions may take after SIGTERM, in seconds: less than the 10 s after
-            which Docker kills.
+        max_in_flight: How many transactions may run or wait for a worker. Further ones are rejected with status 503.
+        reply_timeout: Seconds that a transaction waits for each reply from its peer. A working peer replies well
+            within its own limit for a transaction, by default 30 s, so this only ends waits for a dead peer.
+        drain_timeout: Seconds that running transactions may take after SIGTERM. The default is below the 10 s after
+            which Docker kills the process.
     """
 
     chaincode_id: str

@@ -19,7 +19,7 @@ of any exception that is not of this package goes to the chaincode's log, and ne
 
 
 class CcaasError(Exception):
-    """The root of all errors of this package."""
+    """Base class of the errors of the chaincode shim. `status` is the response's status code if one is not caught."""
 
     status = 500
 
@@ -38,15 +38,15 @@ class RefusedError(CcaasError):
 
 
 class ConfigError(CcaasError):
-    pass
+    """The chaincode server cannot start, because a setting is missing, unusable or contradicts another."""
 
 
 class PeerError(CcaasError):
-    """The peer refused a request.
+    """The peer answered one of the chaincode's requests, such as a read or write, with an error.
 
     Attributes:
-        request: The message type that was refused, as ``GET_STATE``.
-        detail: The peer's own words. They may name keys.
+        request: The type of the failed request, such as ``GET_STATE``.
+        detail: The peer's error message, which may contain ledger keys.
     """
 
     def __init__(self, request: str, detail: str) -> None:
@@ -56,16 +56,20 @@ class PeerError(CcaasError):
 
 
 class StreamClosedError(CcaasError):
-    pass
+    """A chaincode's request got no reply: the peer's stream ended, the wait timed out or the transaction is over."""
 
 
 class InvalidKeyError(CcaasError, ValueError):
+    """A world state key, a part of a composite key or a pagination bookmark is not valid."""
+
     status = 400
 
 
 class InvalidArgumentError(CcaasError, ValueError):
+    """A value that the client or the chaincode supplied is unusable, such as an argument that is not UTF-8."""
+
     status = 400
 
 
 class NotSupportedError(CcaasError):
-    pass
+    """The chaincode called a method of Fabric's chaincode stub that this shim does not implement."""

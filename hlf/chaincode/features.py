@@ -11,11 +11,13 @@ QUERY_ONLY_DECORATION = "asks"  # set by devnet on a call whose read/write set i
 
 @dataclass(frozen=True, slots=True)
 class PeerFeatures:
-    """The batches that a peer takes, as its READY says. Fabric 2.5 says nothing, Fabric 3.1 offers both.
+    """The batch sizes for writes and reads that a peer announces to a chaincode in its READY message.
+
+    Fabric 2.5 supports no batching, and Fabric 3.1 supports both kinds.
 
     Attributes:
-        write_batch: How many writes go into one WRITE_BATCH_STATE; 0 where it is not offered.
-        get_multiple: How many keys go into one GET_STATE_MULTIPLE; 0 where it is not offered.
+        write_batch: Maximum number of writes in one WRITE_BATCH_STATE request; 0 if the peer does not support it.
+        get_multiple: Maximum number of keys in one GET_STATE_MULTIPLE request; 0 if the peer does not support it.
     """
 
     write_batch: int = 0

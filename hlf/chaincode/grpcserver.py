@@ -50,7 +50,7 @@ def add_methods(server: grpc.aio.Server, service: str, methods: Mapping[str, grp
 
 
 class _Server(cygrpc.AioServer):  # type: ignore[misc] # untyped
-    """Refuse calls of methods that are not registered, with a text of our own."""
+    """A subclass of grpcio's internal server that rejects calls to unregistered methods with the message `refusal`."""
 
     refusal: str
 
@@ -61,7 +61,8 @@ class _Server(cygrpc.AioServer):  # type: ignore[misc] # untyped
     async def _request_call(self) -> None:
         """Answer every call to an unregistered gRPC method with UNIMPLEMENTED, in an endless loop.
 
-        This must never return a call, because grpcio would decode its path, and fail if that is not UTF-8.
+        This overrides the method by which grpcio receives such calls. It must never return, because grpcio would then
+        decode the call's method path, and fail if the path is not UTF-8.
         """
         while True:
             call = await super()._request_call()
@@ -71,6 +72,7 @@ class _Server(cygrpc.AioServer):  # type: ignore[misc] # untyped
 
 
 async def _abort_call_as_unimplemented(call: Any, reason: str) -> None:
+    """End an incoming gRPC call with status UNIMPLEMENTED and this reason, ignoring a client that has already left."""
     context = cygrpc._ServicerContext(call, None, None, asyncio.get_running_loop())
     with suppress(grpc.aio.AbortError, cygrpc.ExecuteBatchError):  # the answer is given, or nobody waits for it
         await context.abort(grpc.StatusCode.UNIMPLEMENTED, reason)

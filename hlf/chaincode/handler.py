@@ -25,9 +25,10 @@ _LAST_WRITE_SECONDS = 1.0
 
 
 class Handler:
-    """Register at a peer, then run the transactions that it sends, each in a thread of the pool.
+    """The chaincode's side of one peer's gRPC stream: register with the peer, and run the transactions that it sends.
 
-    One task reads the stream and one writes it, because gRPC allows one operation each way at a time.
+    Each transaction runs in a thread of `pool`. One asyncio task reads the stream and one writes to it, because gRPC
+    allows only one read and one write at a time.
     """
 
     def __init__(self, chaincode: Chaincode, config: ServerConfig, pool: Executor, admission: Admission) -> None:
@@ -69,6 +70,7 @@ class Handler:
             self._outbox.put_nowait(None)
 
     async def _read_peer_messages(self, read: Callable[[], Awaitable[Message]]) -> None:
+        """Handle each message from the peer, until the stream ends or a message is malformed or breaks the protocol."""
         try:
             while (message := await read()) is not grpc.aio.EOF:
                 if not self._dispatch_message(message):
@@ -77,6 +79,7 @@ class Handler:
             logger.error("the peer sent bytes that are not a message: its stream ends")  # noqa: TRY400 - that is all of it
 
     async def _write_queued_messages(self, write: Callable[[Message], Awaitable[None]]) -> None:
+        """Send each queued message to the peer, until None in the queue marks the end of the stream."""
         while (message := await self._outbox.get()) is not None:
             await write(message)
 
@@ -129,13 +132,19 @@ class Handler:
             execute(self._chaincode, transaction, message, features)
 
     def _release_finished_transaction(self, key: tuple[str, str]) -> None:
+        """Stop tracking a finished transaction, and free its slot under the concurrency limit.
+
+        If this handler is closing and no other transaction is running, the stream to the peer is ended.
+        """
         del self._transactions[key]
         self._admission.leave()
         if self._closing and not self._transactions:
             self._outbox.put_nowait(None)
 
     def _queue_for_peer(self, message: Message) -> None:
+        """Queue a message for sending to the peer. Call this only from the event loop's thread."""
         self._outbox.put_nowait(message)
 
     def _queue_for_peer_threadsafe(self, message: Message) -> None:
+        """Queue a message for sending to the peer, from a thread other than the event loop's."""
         self._loop.call_soon_threadsafe(self._queue_for_peer, message)

@@ -22,6 +22,7 @@ _OPTIONAL = descriptor_pb2.FieldDescriptorProto.LABEL_OPTIONAL
 
 
 def _build_health_check_message_classes() -> tuple[type[Message], type[Message]]:
+    """Build the protobuf classes `HealthCheckRequest` and `HealthCheckResponse` at run time, and return both."""
     file = descriptor_pb2.FileDescriptorProto(
         name="grpc/health/v1/health.proto", package="grpc.health.v1", syntax="proto3"
     )
@@ -48,7 +49,10 @@ HealthCheckRequest, HealthCheckResponse = _build_health_check_message_classes()
 
 
 class Health:
-    """Report the health of the whole server ("") and of its named services: SERVING until `stop` is called."""
+    """The standard gRPC health service, which reports SERVING until `stop` is called.
+
+    It answers for the given service names, and for the empty name, which means the whole server.
+    """
 
     def __init__(self, *services: str) -> None:
         self._services = {"", *services}
@@ -74,14 +78,20 @@ class Health:
         )
 
     def _serving_status_response(self) -> Message:
+        """Return a health check response: SERVING, or NOT_SERVING once `stop` has been called."""
         return HealthCheckResponse(status=NOT_SERVING if self._stopping.is_set() else SERVING)
 
     async def _handle_check_rpc(self, request: Message, context: grpc.aio.ServicerContext) -> Message:
+        """Handle the health service's `Check` RPC: return the serving status, or NOT_FOUND for an unknown service."""
         if request.service not in self._services:  # type: ignore[attr-defined]
             await context.abort(grpc.StatusCode.NOT_FOUND, "unknown service")
         return self._serving_status_response()
 
     async def _handle_watch_rpc(self, request: Message, _context: grpc.aio.ServicerContext) -> AsyncIterator[Message]:
+        """Handle the health service's `Watch` RPC: stream the serving status now, and again when the server stops.
+
+        An unknown service gets a single response, SERVICE_UNKNOWN.
+        """
         if request.service not in self._services:  # type: ignore[attr-defined]
             yield HealthCheckResponse(status=SERVICE_UNKNOWN)
             return

@@ -60,7 +60,7 @@ class ClientIdentity:
         """The attributes that a Fabric CA wrote into the client's certificate, by name. Empty if there are none.
 
         Raises:
-            InvalidArgumentError: The extension is there and holds no attributes.
+            InvalidArgumentError: The certificate's extensions, or the attributes in them, cannot be parsed.
         """
         try:
             extension = self.certificate.extensions.get_extension_for_oid(ATTRIBUTES_OID)
@@ -76,6 +76,7 @@ class ClientIdentity:
 
 @lru_cache(maxsize=256)
 def _parse_pem_certificate(certificate_pem: bytes) -> x509.Certificate:
+    """Parse a client's X.509 certificate from PEM, with a cache, or raise `InvalidArgumentError` if it is malformed."""
     try:
         return x509.load_pem_x509_certificate(certificate_pem)
     except ValueError:
@@ -83,6 +84,7 @@ def _parse_pem_certificate(certificate_pem: bytes) -> x509.Certificate:
 
 
 def _parse_fabric_ca_attributes(value: bytes) -> dict[str, str]:
+    """Return the attributes in a certificate's Fabric CA extension by name, or raise `InvalidArgumentError`."""
     try:
         attributes = json.loads(value)["attrs"]
     except (ValueError, KeyError, TypeError):

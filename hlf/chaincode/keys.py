@@ -19,7 +19,8 @@ def check_key(key: str) -> str:
     """Validate a simple or composite world state key, and return it unchanged.
 
     Raises:
-        InvalidKeyError: It is empty, no UTF-8, or holds U+0000 without being a whole composite key.
+        InvalidKeyError: The key is empty, cannot be encoded as UTF-8, or holds U+0000 without being a well-formed
+            composite key.
     """
     if not isinstance(key, str):
         raise InvalidKeyError(f"a key is a string, not {type(key).__name__}")
@@ -31,10 +32,10 @@ def check_key(key: str) -> str:
 
 
 def create_composite_key(object_type: str, attributes: Sequence[str]) -> str:
-    """Join an object type and attributes into one key.
+    """Join an object type and attributes into one composite world state key.
 
     Raises:
-        InvalidKeyError: A part is empty, no UTF-8, or holds U+0000 or U+10FFFF.
+        InvalidKeyError: The type or an attribute is empty, cannot be encoded as UTF-8, or holds U+0000 or U+10FFFF.
     """
     if isinstance(attributes, str):
         raise InvalidKeyError("the attributes of a composite key are a list of strings, not one string")
@@ -51,7 +52,7 @@ def split_composite_key(key: str) -> tuple[str, list[str]]:
         The object type and the attributes.
 
     Raises:
-        InvalidKeyError: `create_composite_key` cannot have made it.
+        InvalidKeyError: The key is not a well-formed composite key.
     """
     if not key.startswith(SEPARATOR) or not key.endswith(SEPARATOR) or len(key) < 3:
         raise InvalidKeyError("this is not a composite key")
@@ -96,6 +97,10 @@ def check_bookmark(bookmark: str, start: str, end: str) -> str:
 
 
 def _check_composite_key_part(part: str) -> None:
+    """Raise `InvalidKeyError` unless a composite key's object type or attribute is valid.
+
+    It must be a non-empty string that UTF-8 can encode, without U+0000 or U+10FFFF.
+    """
     _check_key_text(part, "a part of a composite key")
     if LAST in part:
         raise InvalidKeyError("a part of a composite key may not hold U+10FFFF")

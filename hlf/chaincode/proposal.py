@@ -11,12 +11,12 @@ from fabric_protos.peer import proposal_pb2
 
 @dataclass(frozen=True)
 class Proposal:
-    """A proposal that the peer has verified.
+    """The parts of a transaction proposal that a chaincode may read. The peer has already verified the proposal.
 
     Attributes:
         creator: The proposer's serialized identity.
-        timestamp: When the client says it proposed, in nanoseconds since 1970.
-        transient: What the client passed beside the arguments; it never reaches the ledger.
+        timestamp: The time of the proposal according to the client, in nanoseconds since 1970.
+        transient: Data that the client passed besides the arguments, which never reaches the ledger.
     """
 
     creator: bytes = field(repr=False)

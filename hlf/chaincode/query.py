@@ -31,13 +31,13 @@ class KV:
 
 @dataclass(frozen=True, slots=True)
 class KeyModification:
-    """One committed write to a key.
+    """One entry in a ledger key's history: a committed write or deletion.
 
     Attributes:
-        tx_id: The transaction that wrote.
-        value: What it wrote; empty for a deletion.
-        timestamp: When its client said it was proposed, in nanoseconds since 1970.
-        is_delete: Whether it deleted the key.
+        tx_id: The ID of the transaction that wrote or deleted the key.
+        value: The value written; empty for a deletion.
+        timestamp: The time of the transaction's proposal according to its client, in nanoseconds since 1970.
+        is_delete: Whether the transaction deleted the key.
     """
 
     tx_id: str
@@ -54,11 +54,11 @@ class KeyModification:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """A page of a query.
+    """One page of the results of a paginated ledger query.
 
     Attributes:
-        results: Its entries, in key order.
-        bookmark: Where the next page starts; "" after the last.
+        results: The page's keys and values, in key order.
+        bookmark: The bookmark with which to request the next page, or "" if this is the last page.
     """
 
     results: list[KV]
@@ -66,9 +66,9 @@ class Page:
 
 
 class Results(Iterator[T], Generic[T]):
-    """The results of a query, fetched batch by batch as they are read. Close it, or leave its `with`, to stop early.
+    """An iterator over a ledger query's results, which it fetches from the peer in batches.
 
-    From the second batch on, the next batch is prefetched from the peer.
+    To stop early, call `close` or use it in a `with` statement. From the second batch on, the next batch is prefetched.
     """
 
     _batch: Iterator[Any]  # protos.QueryResultBytes
@@ -112,6 +112,7 @@ class Results(Iterator[T], Generic[T]):
             self._transaction.request(ChaincodeMessage.QUERY_STATE_CLOSE, request)
 
     def _request_next_batch(self) -> Callable[[], bytes]:
+        """Ask the peer for a query's next batch of results, and return a function that waits for the reply."""
         request = chaincode_shim_pb2.QueryStateNext(id=self._id).SerializeToString()
         return self._transaction.begin(ChaincodeMessage.QUERY_STATE_NEXT, request)
 

@@ -10,12 +10,12 @@ ERROR_THRESHOLD = 400  # from here on no peer endorses, and nothing is written
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A status, a message for people and a payload for programs.
+    """A chaincode's response to a transaction: a status code, an error message and the result.
 
     Attributes:
         status: 200 for success; from 400 a refusal, from 500 a failure. Peers endorse below 400 only.
-        message: Why it was refused.
-        payload: The result.
+        message: Why the transaction was rejected or failed.
+        payload: The bytes that the chaincode returns to the client.
     """
 
     status: int = OK

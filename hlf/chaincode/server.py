@@ -33,7 +33,7 @@ OPTIONS = (
 
 
 class Server:
-    """Serve one chaincode to any number of peers, on the event loop that runs `start`."""
+    """A gRPC server that runs one chaincode for any number of peers, on the event loop in which `start` is called."""
 
     def __init__(self, chaincode: Chaincode, config: ServerConfig) -> None:
         self._chaincode = chaincode
@@ -86,7 +86,7 @@ class Server:
         return drained
 
     async def Connect(self, _requests: object, context: grpc.aio.ServicerContext) -> None:  # noqa: N802 - Fabric's name
-        """Serve a peer's stream (protos.Chaincode/Connect)."""
+        """Handle the `Connect` RPC: register the chaincode with the calling peer, and run the transactions it sends."""
         if self._stopping:  # it came in as the port was being closed
             return
         handler = Handler(self._chaincode, self._config, self._pool, self._admission)
@@ -100,8 +100,10 @@ class Server:
 def serve(chaincode: Chaincode, config: ServerConfig) -> None:
     """Run a chaincode's gRPC server until SIGTERM or SIGINT, then wait for running transactions to finish.
 
+    If any are still running after `config.drain_timeout` seconds, the process exits at once with status 1.
+
     Raises:
-        ConfigError: It cannot listen.
+        ConfigError: The server cannot listen on the configured address.
     """
     if not asyncio.run(_serve_until_signal(chaincode, config)):
         # A rule's thread cannot be ended from outside, and the interpreter would wait for it for ever.

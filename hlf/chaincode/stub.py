@@ -19,18 +19,18 @@ from hlf.chaincode.writes import WriteBuffer
 
 
 class Stub(Unsupported):
-    """A transaction's view of the ledger.
+    """The object through which a chaincode gets one transaction's arguments, and reads and writes the ledger.
 
-    Every read asks the peer and blocks until it answers; it sees what was committed, never what this
-    transaction wrote. Writes are sent when the chaincode returns success. All reads may raise `PeerError` and
-    `StreamClosedError`; leave both uncaught.
+    Every read blocks until the peer answers. It returns committed data, never this transaction's own writes, which are
+    sent only when the chaincode returns success. Any read may raise `PeerError` or `StreamClosedError`; the chaincode
+    should not catch them.
 
     Attributes:
-        channel_id: The channel.
+        channel_id: The channel's name.
         tx_id: The transaction's id.
         args: The arguments as the client sent them, the function's name first.
-        asks: Whether the peer says that only the result is wanted, so that the read set is discarded. Fabric's peers
-            never do: any call may become a transaction, whose read set must be the same at all endorsers.
+        asks: Whether the peer has marked this call as a query, whose read set is discarded. Only devnet does so. With
+            Fabric's peers, any call may become a transaction, whose read set must be the same at all endorsers.
         is_init: Whether Fabric marks this as the first call of a definition with ``--init-required``.
     """
 
@@ -52,7 +52,7 @@ class Stub(Unsupported):
         """The transaction's arguments decoded as UTF-8, starting with the name of the chaincode function.
 
         Raises:
-            InvalidArgumentError: One is not UTF-8.
+            InvalidArgumentError: An argument is not valid UTF-8.
         """
         try:
             return tuple(argument.decode() for argument in self.args)
@@ -120,7 +120,7 @@ class Stub(Unsupported):
         """Buffer a write to the world state, which is sent to the peer if the chaincode succeeds.
 
         Raises:
-            InvalidKeyError: The key could be taken for another.
+            InvalidKeyError: The key is empty, is not valid text, or holds U+0000 without being a composite key.
             InvalidArgumentError: The value is empty, which Fabric would read as a deletion.
         """
         if not isinstance(value, bytes):
@@ -134,14 +134,17 @@ class Stub(Unsupported):
         self._writes.delete(keys.check_key(key))
 
     def get_state_by_range(self, start: str = "", end: str = "") -> Results[KV]:
-        """Read the simple keys from `start` up to but without `end`, in the order of their bytes.
+        """Iterate over the simple (non-composite) keys with start ≤ key < end and their values, in byte order.
 
-        An empty `start` or `end` leaves that side unbounded; composite keys never appear.
+        An empty `start` or `end` leaves that side unbounded.
         """
         return self._query_key_range(*keys.simple_range(start, end))
 
     def get_state_by_range_with_pagination(self, start: str, end: str, page_size: int, bookmark: str = "") -> Page:
-        """Read a page of simple keys. Fabric refuses it in a transaction that writes."""
+        """Return one page of the simple (non-composite) keys with start ≤ key < end, and their values.
+
+        Fabric rejects paginated queries in a transaction that writes.
+        """
         return self._query_key_range_page(*keys.simple_range(start, end), page_size, bookmark)
 
     def create_composite_key(self, object_type: str, attributes: Sequence[str]) -> str:
@@ -159,7 +162,10 @@ class Stub(Unsupported):
     def get_state_by_partial_composite_key_with_pagination(
         self, object_type: str, attributes: Sequence[str], page_size: int, bookmark: str = ""
     ) -> Page:
-        """Read a page of composite keys. Fabric refuses it in a transaction that writes."""
+        """Return one page of the keys and values whose composite key starts with this object type and these attributes.
+
+        Fabric rejects paginated queries in a transaction that writes.
+        """
         return self._query_key_range_page(*keys.composite_range(object_type, attributes), page_size, bookmark)
 
     def get_query_result(self, query: str) -> Results[KV]:
@@ -184,18 +190,18 @@ class Stub(Unsupported):
         return Results(self._transaction, payload, KeyModification.parse)
 
     def invoke_chaincode(self, name: str, args: Sequence[bytes], channel: str = "") -> Response:
-        """Call another chaincode within this transaction.
+        """Call another chaincode within this transaction, and return its response, even if that has an error status.
 
         Args:
-            name: The other chaincode.
-            args: Its arguments, the function's name first.
-            channel: Where it lives; "" for this channel. On another channel it can only read.
+            name: The other chaincode's name.
+            args: Its arguments, starting with the name of the function.
+            channel: The other chaincode's channel, or "" for this one. On another channel, the call can only read.
 
         Returns:
-            What it answered, refusals included.
+            The other chaincode's status, message and payload.
 
         Raises:
-            PeerError: The peer could not call it.
+            PeerError: The peer could not run the other chaincode.
         """
         request = chaincode_pb2.ChaincodeSpec(
             chaincode_id=chaincode_pb2.ChaincodeID(name=f"{name}/{channel}" if channel else name),
@@ -216,7 +222,7 @@ class Stub(Unsupported):
         """Send the buffered writes to the peer. The shim calls this once, after the chaincode has succeeded.
 
         Returns:
-            The event, if one was set.
+            The chaincode event that was set with `set_event`, or None.
         """
         self._writes.flush(self._transaction, self._features)
         return self._event
@@ -226,6 +232,7 @@ class Stub(Unsupported):
         return self._transaction.request(message_type, request.SerializeToString())
 
     def _get_states_in_one_request(self, names: Sequence[str]) -> list[bytes | None]:
+        """Ask the peer for several keys in one request, and return their values, with None for a missing key."""
         payload = self._request_from_peer(
             ChaincodeMessage.GET_STATE_MULTIPLE, chaincode_shim_pb2.GetStateMultiple(keys=names)
         )
@@ -235,12 +242,14 @@ class Stub(Unsupported):
         return [value or None for value in values]
 
     def _query_key_range(self, start: str, end: str) -> Results[KV]:
+        """Ask the peer for the keys with start ≤ key < end, and return an iterator over them and their values."""
         request = chaincode_shim_pb2.GetStateByRange(startKey=start, endKey=end)
         return Results(
             self._transaction, self._request_from_peer(ChaincodeMessage.GET_STATE_BY_RANGE, request), KV.parse
         )
 
     def _query_key_range_page(self, start: str, end: str, page_size: int, bookmark: str) -> Page:
+        """Ask the peer for one page of the keys with start ≤ key < end, rejecting a bookmark outside that range."""
         metadata = _serialize_pagination_metadata(page_size, bookmark)
         if bookmark:
             keys.check_bookmark(bookmark, start, end)
@@ -249,6 +258,7 @@ class Stub(Unsupported):
 
 
 def _serialize_pagination_metadata(page_size: int, bookmark: str) -> bytes:
+    """Return a page size and bookmark as a serialised `QueryMetadata` message, rejecting a page size below 1."""
     if page_size < 1:
         raise InvalidArgumentError("a page holds at least one entry")
     return bytes(chaincode_shim_pb2.QueryMetadata(pageSize=page_size, bookmark=bookmark).SerializeToString())

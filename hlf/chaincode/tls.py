@@ -24,12 +24,12 @@ _MARKS = ((codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"), (codec
 
 @dataclass(frozen=True)
 class TLSConfig:
-    """Keys and certificates in PEM.
+    """A chaincode server's TLS key and certificates, in PEM.
 
     Attributes:
         key: The server's private key.
         cert: Its certificate, with intermediate ones if there are any.
-        client_ca: The authorities whose clients are served; None serves every client.
+        client_ca: The CA certificates against which clients are verified (mutual TLS). None accepts every client.
     """
 
     key: bytes = field(repr=False)
@@ -95,6 +95,7 @@ def _read_pem(value: str, name: str) -> bytes:
 
 
 def _parse_pem_certificates(pem: bytes, name: str) -> list[x509.Certificate]:
+    """Parse all X.509 certificates in PEM bytes, or raise a `ConfigError` that names the setting `name`."""
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:

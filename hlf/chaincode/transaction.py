@@ -10,7 +10,10 @@ from hlf.chaincode.message import MAX_PAYLOAD_BYTES, ChaincodeMessage, Message, 
 
 
 class _Answer:
-    """The pending reply to a request. `reply` stays None if the stream ends or the peer does not respond in time."""
+    """A holder for the peer's reply to a chaincode's request, whose message type is `name`.
+
+    `reply` stays None if the stream ends or the peer does not respond in time.
+    """
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -18,11 +21,14 @@ class _Answer:
 
 
 class Transaction:
-    """The chaincode's end of a transaction. `request` blocks its thread; the stream's reader calls `deliver`.
+    """The messages that a chaincode exchanges with the peer during one transaction, one request at a time.
+
+    The chaincode's thread calls `request`, which blocks until the code that reads the gRPC stream passes the peer's
+    reply to `deliver`.
 
     Args:
-        send: Takes a message to the peer, from any thread.
-        reply_timeout: How long to wait for an answer, in seconds.
+        send: Function that sends a message to the peer. It must be callable from any thread.
+        reply_timeout: Seconds to wait for each reply.
     """
 
     def __init__(self, channel_id: str, tx_id: str, send: Callable[[Message], None], reply_timeout: float) -> None:
@@ -44,8 +50,8 @@ class Transaction:
         """Send a request to the peer, wait for the reply, and return the reply's payload.
 
         Raises:
-            PeerError: It answered ERROR.
-            StreamClosedError: Its stream ended, it did not answer in time, or the transaction is over.
+            PeerError: The peer replied with ERROR.
+            StreamClosedError: The stream ended, the peer did not reply in time, or the transaction is already over.
             InvalidArgumentError: The request is larger than a message may be.
         """
         return self.begin(message_type, payload)()
@@ -68,6 +74,12 @@ class Transaction:
         return functools.partial(self._wait_for_reply_payload, answer)
 
     def _wait_for_reply_payload(self, answer: _Answer) -> bytes:
+        """Wait for the peer's reply to a request that was already sent, and return the reply's payload.
+
+        Raises:
+            PeerError: The peer replied with ERROR.
+            StreamClosedError: The stream to the peer ended, or the peer did not reply in time.
+        """
         with self._asking:
             if self._awaited is answer:
                 self._receive_pending_reply()
@@ -108,4 +120,5 @@ class Transaction:
         self._replies.put(None)
 
     def _build_chaincode_message(self, message_type: int, payload: bytes) -> Message:
+        """Return a `ChaincodeMessage` with this type and payload, and with this transaction's ID and channel."""
         return ChaincodeMessage(type=message_type, payload=payload, txid=self.tx_id, channel_id=self.channel_id)

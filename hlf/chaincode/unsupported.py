@@ -19,6 +19,8 @@ def _unsupported(what: str, instead: str = "") -> Callable[..., NoReturn]:
 
 
 class Unsupported:
+    """A base class of `Stub` with the Fabric stub methods that this shim lacks. Each raises `NotSupportedError`."""
+
     get_private_data = _unsupported("private data collections are")
     get_multiple_private_data = _unsupported("private data collections are")
     get_private_data_hash = _unsupported("private data collections are")

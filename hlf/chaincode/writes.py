@@ -13,10 +13,10 @@ MAX_BATCH_BYTES = 16 * 1024 * 1024  # far below a message's limit: a peer holds 
 
 
 class WriteBuffer:
-    """The last write to each key.
+    """A buffer that holds a transaction's last write to each key until the chaincode has succeeded.
 
-    Fabric never lets a transaction read its own writes, so delaying them changes no result. A rejected transaction
-    leaves nothing behind at its peer.
+    Fabric never lets a transaction read its own writes, so delaying them changes no result. If the chaincode rejects
+    the transaction, no write is sent to the peer.
     """
 
     def __init__(self) -> None:
@@ -60,6 +60,7 @@ class WriteBuffer:
 
 
 def _serialize_write_batch(records: list[Message]) -> bytes:
+    """Return these writes and deletions as the serialised payload of a WRITE_BATCH_STATE request."""
     serialized: bytes = chaincode_shim_pb2.WriteBatchState(rec=records).SerializeToString()
     return serialized
 

@@ -137,11 +137,11 @@ class ChaincodeDefinition:
 
     Attributes:
         name: The name by which clients call the chaincode.
-        version: The version, as free text. Every action of the chaincode carries it.
+        version: The version, as free text. Every transaction of the chaincode records it.
         sequence: The definition's sequence number, starting at 1.
         validation_parameter: The endorsement policy, an ``ApplicationPolicy``.
         init_required: Whether the chaincode must be initialised before it is invoked.
-        collections: A ``CollectionConfigPackage``.
+        collections: The private data collections, as a serialised ``CollectionConfigPackage``.
     """
 
     name: str

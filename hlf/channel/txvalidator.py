@@ -54,14 +54,14 @@ class _Invalid(Exception):  # noqa: N818 -- carries a code, is not a failure of 
 
 
 class TxValidator:
-    """Validate transactions of one channel.
+    """A validator of the format, signatures and endorsements of the transactions in one channel's blocks.
 
     Args:
         config: The channel's configuration.
         ledger: The ledger that holds the chaincode definitions and earlier transactions.
         signatures: A signature cache shared with other components that verify the same transactions.
-        trust_peers: Whether the blocks were already validated by Fabric peers. Endorsements that only those can check
-            (legacy lifecycle, custom validation plugins) are then accepted and listed in `unchecked`.
+        trust_peers: Whether the blocks were already validated by Fabric peers. If so, endorsements that this class
+            cannot check (legacy lifecycle, custom validation plugins) are accepted and listed in `unchecked`.
 
     Attributes:
         unchecked: The unchecked endorsements of the last block, as (chaincode, reason) by transaction index.

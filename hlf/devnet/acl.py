@@ -81,10 +81,10 @@ class ACL:
             raise AccessDenied(f"Unmapped policy for {resource}")
 
     def check_policy(self, path: str, signed: SignedData) -> None:
-        """Check a request against a policy of the channel.
+        """Check that a request's signer satisfies the channel policy at `path`.
 
         Raises:
-            AccessDenied: The signer does not satisfy it.
+            AccessDenied: The signature is invalid, or the signer does not satisfy the policy.
         """
         if not self._config.evaluate(path, self._signatures.valid_identities([signed])):
             name = path.rpartition("/")[2]

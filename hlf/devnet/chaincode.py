@@ -85,10 +85,12 @@ class EndorsementInfo:
 
 @dataclass(frozen=True)
 class TransactionParams:
-    """The context of one invocation. A called chaincode shares its caller's context, except for `info`.
+    """The context in which a peer runs a chaincode: channel, transaction ID, signed proposal and simulator.
+
+    A chaincode that is called by another gets the same context, except for `info`.
 
     Attributes:
-        info: The called chaincode's definition, or None if it has to be looked up.
+        info: The version and server of the chaincode to run, or None if they have yet to be looked up.
     """
 
     channel_id: str
@@ -109,7 +111,7 @@ class SystemChaincode(Protocol):
 
 
 class ChaincodeStream:
-    """A stream to one chaincode process, from registration to its end."""
+    """A devnet peer's gRPC connection to one chaincode process, over which it runs that chaincode's transactions."""
 
     def __init__(self, name: str, server: ChaincodeServer, invoke: Callable[..., object]) -> None:
         self._name = name

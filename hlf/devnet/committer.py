@@ -27,8 +27,8 @@ class Committer:
         validator: The validator that checks each block's transactions first.
 
     Attributes:
-        before_commit: A fault injection hook, called in the writing thread before each block. Its exceptions are
-            treated as the ledger's.
+        before_commit: A fault injection hook, called in the writing thread before each block. An exception from it
+            fails the commit, just as an error in writing to the ledger would.
     """
 
     def __init__(self, ledger: KVLedger, validator: TxValidator) -> None:

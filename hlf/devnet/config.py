@@ -45,7 +45,7 @@ class InvalidConfig(ValueError):  # noqa: N818 -- what it is
 
 @dataclass(frozen=True)
 class OrganizationConfig:
-    """One organisation: ports of 0 are free ones, chosen at the first start."""
+    """The name, MSP ID, host and ports of one devnet organisation. For port 0, the first start chooses a free port."""
 
     name: str
     msp_id: str
@@ -56,7 +56,7 @@ class OrganizationConfig:
 
 @dataclass(frozen=True)
 class OrdererConfig:
-    """The ordering organisation."""
+    """The MSP ID, host and port of devnet's orderer. With port 0, a free port is chosen at the first start."""
 
     msp_id: str = "OrdererMSP"
     host: str = "localhost"
@@ -74,7 +74,7 @@ class ChaincodeConfig:
         version: The chaincode's version, which every transaction carries.
         sequence: The definition's sequence number, raised by one with every change of version or policy.
         endorsement: An endorsement policy that overrides `DevnetConfig.endorsement`.
-        init_required: Whether it must be called as init first.
+        init_required: Whether the chaincode's first transaction must be an initialisation (Fabric's `--isInit`).
     """
 
     name: str

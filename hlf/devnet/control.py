@@ -37,7 +37,7 @@ _TIMEOUT = 10.0
 
 
 class ControlServer:
-    """Let local processes ask for faults.
+    """A loopback server through which other processes, such as tests, inject faults into a running devnet.
 
     Args:
         faults: The `Faults` object whose methods are called.

@@ -61,7 +61,7 @@ class Definitions:
             return self._read_cached_definition(get_state, name, sequence) if sequence else None
 
     def _read_cached_definition(self, get_state: GetState, name: str, sequence: int) -> ChaincodeDefinition | None:
-        """Return a chaincode's definition with this sequence number from the cache, or else via `get_state`."""
+        """Return a chaincode's definition with this sequence number from the cache, or else read and cache it."""
         definition = self._known.get((name, sequence))
         if definition is None:
             definition = read_definition(get_state, name)

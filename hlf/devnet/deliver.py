@@ -54,11 +54,11 @@ class Seek:
 
 
 class DeliverHandler:
-    """Stream blocks to authorised clients.
+    """A handler for the `Deliver` RPC of a peer or orderer, which streams the requested blocks to authorised clients.
 
     Args:
-        channel: The channel.
-        msp_id: The MSP id of the node's organisation, by which injected faults apply.
+        channel: The channel whose blocks are streamed.
+        msp_id: The organisation that runs the peer or orderer. Faults injected for it affect these streams.
         check: Function that raises `AccessDenied` if the signer may not read blocks.
         block_response: Function that wraps a block in a response message.
         status_response: Function that wraps a status in a response message.
@@ -181,12 +181,12 @@ class DeliverHandler:
 
 
 class DeliverService(events_pb2_grpc.DeliverServicer):  # type: ignore[misc]
-    """Fabric's Deliver service on one organisation's endpoint.
+    """The gRPC service through which one organisation's devnet peer streams blocks to clients: Fabric's Deliver.
 
     Args:
-        channel: The channel.
-        msp_id: The organisation.
-        check: Function that raises `AccessDenied` if the signer may not use a resource.
+        channel: The channel whose blocks are streamed.
+        msp_id: The MSP ID of the peer's organisation.
+        check: Function that raises `AccessDenied` if a request's signer may not use a resource such as `event/Block`.
     """
 
     def __init__(self, channel: Channel, msp_id: str, check: Callable[[str, SignedData], None]) -> None:

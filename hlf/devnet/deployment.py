@@ -35,10 +35,10 @@ _NO_LEGACY_LIFECYCLE = (
 
 
 class Deployment:
-    """One organisation's view of what is deployed.
+    """The chaincodes that one organisation's devnet peer can run, and the server that runs each of them.
 
     Args:
-        msp_id: The organisation.
+        msp_id: The MSP ID of that organisation.
         ledger: The channel's ledger.
         definitions: The channel's chaincode definitions.
         configured: The chaincodes in devnet's configuration, by name.

@@ -26,11 +26,11 @@ Response: TypeAlias = proposal_response_pb2.ProposalResponse
 
 
 class EndorserFailed(Exception):  # noqa: N818 -- says what is the matter
-    """An endorser that did not endorse.
+    """A peer did not endorse a proposal, because it refused or failed, or because the chaincode returned an error.
 
     Attributes:
         code: The gRPC status with which Fabric's gateway classifies the failure.
-        retry: Whether another peer might do better (an evaluation then asks one).
+        retry: Whether another peer might succeed. If so, the gateway retries a query on the next peer.
     """
 
     def __init__(self, code: grpc.StatusCode, message: str, *, retry: bool) -> None:
@@ -76,7 +76,7 @@ async def call_endorser(
 
 
 class Endorsement:
-    """Collect the endorsements of one proposal.
+    """The gateway's collection of endorsements for one proposal: which peers it has asked, and what they answered.
 
     Args:
         endorsers: The endorsers that have the chaincode, by MSP id.
@@ -84,7 +84,7 @@ class Endorsement:
         local_msp_id: The gateway's organisation.
         policy: Function that takes chaincode names and returns a test of whether a tuple of MSP ids satisfies their
             policies.
-        once: Whether the other endorsers reuse the first simulation.
+        once: Whether only the first endorser runs the chaincode, and the others sign its result.
     """
 
     def __init__(

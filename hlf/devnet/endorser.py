@@ -42,7 +42,7 @@ _WITHOUT_SIMULATOR = ("qscc", "cscc")
 
 
 class ProposalRefused(Exception):  # noqa: N818 -- says what is the matter
-    """A proposal that is not even simulated.
+    """An endorser rejected a proposal before running its chaincode, for example because its signature is invalid.
 
     Attributes:
         filtered: Whether the peer's authentication filter rejected the client before the endorser saw the proposal.
@@ -55,7 +55,13 @@ class ProposalRefused(Exception):  # noqa: N818 -- says what is the matter
 
 @dataclass(frozen=True)
 class Simulation:
-    """The result of simulating a proposal."""
+    """The unsigned result of running a proposal's chaincode.
+
+    Attributes:
+        response: The chaincode's response.
+        payload: The serialised `ProposalResponsePayload` for endorsers to sign. Empty if only the response is needed.
+        namespaces: The chaincodes whose state the transaction read or wrote.
+    """
 
     response: proposal_response_pb2.Response
     payload: bytes
@@ -299,7 +305,7 @@ class Endorser:
 
 
 class EndorserService(peer_pb2_grpc.EndorserServicer):  # type: ignore[misc]
-    """Fabric's Endorser service on one organisation's endpoint."""
+    """The gRPC service through which clients send proposals directly to one organisation's peer: Fabric's Endorser."""
 
     def __init__(self, endorser: Endorser) -> None:
         self._endorser = endorser

@@ -97,10 +97,10 @@ class Faults:
         self.active = True
 
     def cut_streams(self, msp_id: str) -> int:
-        """Simulate broken connections: end the open event and block streams of an organisation's peer.
+        """Simulate broken connections: end the open event streams, block streams and commit status calls of a peer.
 
         Returns:
-            The number of streams that were ended.
+            The number of calls that were ended.
         """
         streams = list(self._streams[msp_id])
         for stream in streams:
@@ -186,7 +186,9 @@ class Faults:
 
     @contextmanager
     def stream(self, msp_id: str) -> Iterator[OpenStream]:
-        """Track the current task's event or block stream within this context, so that an injected fault can end it.
+        """Register the gRPC call that the current asyncio task serves, so that a test can break it with `cut_streams`.
+
+        The call stays registered, under this organisation's peer, until the context exits.
 
         Raises:
             RpcError: `cut_streams` ended the stream.
@@ -226,7 +228,7 @@ def _raise_disk_full_error() -> NoReturn:
 
 
 class OpenStream:
-    """A call that `cut_streams` may end."""
+    """A running gRPC call to a devnet peer or orderer, which a test can `cut` to simulate a lost connection."""
 
     def __init__(self, task: asyncio.Task[object]) -> None:
         self._task = task

@@ -32,19 +32,19 @@ _INVALID = grpc.StatusCode.INVALID_ARGUMENT
 
 
 class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
-    """The gateway of one organisation.
+    """Devnet's implementation of Fabric's Gateway gRPC service, on one organisation's peer.
 
     Args:
-        msp_id: The organisation.
-        channel: The channel.
+        msp_id: The MSP ID of that organisation.
+        channel: The channel that the gateway serves.
         endorsers: Every organisation's endorser, by MSP id.
-        acl: The organisation's access control.
+        acl: The peer's access control.
         can_run: Function that returns whether an organisation's peer can run a chaincode.
-        is_in_process: Function that returns whether devnet runs a chaincode in-process for these organisations. One
-            execution is then enough, because the same code on the same state gives the same result, unless faults are
-            active.
-        once: Whether to run a chaincode once and have the other endorsers sign that result.
-        faults: The injected faults.
+        is_in_process: Function that returns whether a chaincode runs inside devnet's process for given organisations.
+            Unless faults are active, such a chaincode is run only once for all endorsers, because the same code on the
+            same state gives the same result.
+        once: Whether every chaincode is run only by the first endorser, whose result the other endorsers sign.
+        faults: The failures that tests have injected.
     """
 
     def __init__(

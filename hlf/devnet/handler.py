@@ -33,7 +33,7 @@ class ChaincodeError(Exception):
 
 @dataclass
 class TransactionContext:
-    """One running invocation on a stream."""
+    """The state that a peer keeps while a chaincode runs one transaction, such as its simulator and open queries."""
 
     channel_id: str
     tx_id: str
@@ -58,11 +58,11 @@ Invoke = Callable[[TransactionContext, str, str, chaincode_pb2.ChaincodeInput], 
 
 
 class Handler:
-    """Answer one chaincode's requests; know the transactions that run on its stream.
+    """The peer's side of the protocol with one chaincode: start transactions, and answer their ledger requests.
 
     Args:
-        send: Function that queues a message for the stream.
-        invoke: Function that runs another chaincode in the caller's simulator.
+        send: Function that queues a message for sending to the chaincode.
+        invoke: Function that runs another chaincode within the calling chaincode's transaction.
     """
 
     def __init__(self, send: Callable[[Message], None], invoke: Invoke) -> None:

@@ -31,7 +31,7 @@ class TLSCertificate:
 
 @dataclass(frozen=True)
 class Organization:
-    """Everything that one organisation signs with.
+    """The CAs, signing identities and TLS certificate of one devnet organisation, with their private keys.
 
     Attributes:
         name: Short name in directories and host names, such as ``org1``.
@@ -42,7 +42,7 @@ class Organization:
         node: Its peer's (or orderer's) identity.
         admin: Its administrator.
         client: An ordinary user.
-        tls: The certificate of its servers: node and CA, on loopback.
+        tls: The TLS certificate that its peer or orderer and its CA server share. It is valid for loopback addresses.
     """
 
     name: str

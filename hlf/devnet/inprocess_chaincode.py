@@ -37,9 +37,9 @@ def import_factory(path: str) -> Callable[[Sequence[str]], Chaincode]:
 
 
 class InProcessChaincode:
-    """A chaincode in devnet's own process, as a peer sees it.
+    """A devnet peer's connection to a chaincode that runs inside devnet's process, through direct function calls.
 
-    It may not call other chaincodes: while it runs, nothing else does.
+    Such a chaincode cannot call other chaincodes, because it blocks devnet's event loop while it runs.
     """
 
     closed = False
@@ -62,4 +62,4 @@ class InProcessChaincode:
             del self._transactions[key]
 
     async def close(self) -> None:
-        """Do nothing: there is no stream to close."""
+        """Do nothing, because a chaincode that runs inside devnet's process has no connection to close."""

@@ -47,18 +47,18 @@ _PARAMETERS_TYPE = "ChaincodeParameters"
 
 
 class _Refused(Exception):  # noqa: N818 -- control flow
-    """A request that the lifecycle turns down."""
+    """The `_lifecycle` system chaincode rejects a request. The message goes into the error response."""
 
 
 class _NotFound(_Refused):
-    """Something that was asked for by name and is not there."""
+    """A `_lifecycle` request names a chaincode package or definition that does not exist, and gets status 404."""
 
 
 class LifecycleSCC:
-    """The lifecycle as one organisation's peer answers it.
+    """The `_lifecycle` system chaincode of one devnet peer, which installs, approves and commits chaincodes.
 
     Args:
-        deployment: What this peer has installed and what the channel defines.
+        deployment: This peer's installed chaincode packages, and the channel's chaincode definitions.
         organisations: MSP ids of the channel's organisations.
         acl: The peer's access control.
     """

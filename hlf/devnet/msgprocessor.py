@@ -24,10 +24,10 @@ NO_CONFIG_UPDATES = (
 
 
 class Rejected(Exception):  # noqa: N818 -- what happened to the message
-    """A message that is not ordered.
+    """The orderer rejects a submitted transaction.
 
     Attributes:
-        status: The ``common.Status`` to answer with.
+        status: The ``common.Status`` code for the response to the client.
     """
 
     def __init__(self, status: int, info: str) -> None:
@@ -36,7 +36,7 @@ class Rejected(Exception):  # noqa: N818 -- what happened to the message
 
 
 class MessageProcessor:
-    """Filter what is broadcast to one channel.
+    """The orderer's checks on each transaction that is submitted to a channel: its type, size and signer.
 
     Args:
         config: The channel's configuration.

@@ -83,7 +83,7 @@ class Endpoint:
 
 @dataclass(frozen=True)
 class _Node:
-    """An organisation while the devnet is put together."""
+    """An organisation's settings, keys, and its peer's gRPC server and address, kept together while devnet starts."""
 
     config: OrganizationConfig
     organization: Organization
@@ -92,7 +92,9 @@ class _Node:
 
 
 class Devnet:
-    """A devnet; started and stopped once, in one event loop.
+    """A Fabric-compatible development network whose orderer, peers and CAs all run in this process.
+
+    An instance can be started and stopped only once, and both must happen in the same event loop.
 
     Args:
         config: The devnet's configuration.

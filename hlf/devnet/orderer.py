@@ -173,7 +173,7 @@ DeliverHandler = Callable[
 
 
 class AtomicBroadcastService(ab_pb2_grpc.AtomicBroadcastServicer):  # type: ignore[misc] # generated, untyped
-    """The orderer's endpoint.
+    """The orderer's gRPC service, which accepts transactions (`Broadcast`) and streams blocks (`Deliver`).
 
     Args:
         orderer: The orderer that receives broadcast transactions.

@@ -28,7 +28,7 @@ _ONLY_CCAAS = (
 
 
 class InvalidPackage(ValueError):  # noqa: N818 -- what it is
-    """A package that cannot be installed here."""
+    """A chaincode package cannot be installed on a devnet peer: it is malformed, unsupported or already installed."""
 
 
 @dataclass(frozen=True)
@@ -102,7 +102,10 @@ def server_of(connection: Mapping[str, object], package_id: str | None) -> Chain
 
 
 class ChaincodeStore:
-    """The packages that one organisation installed; on disk, or (directory None) in memory."""
+    """The chaincode packages that one organisation has installed on its devnet peer.
+
+    They are saved in `directory`, or kept only in memory if that is None.
+    """
 
     def __init__(self, directory: Path | None) -> None:
         self._directory = directory

@@ -14,11 +14,11 @@ _DETAILS_KEY = "grpc-status-details-bin"
 
 
 class RpcError(Exception):
-    """A call that fails with a status; the service turns it into gRPC's abort, once.
+    """The failure of a gRPC call to devnet. The RPC's handler catches it, and reports it to the client with `abort`.
 
     Attributes:
         code: gRPC's status code.
-        details: What each peer or orderer said.
+        details: The error message from each peer or orderer involved.
     """
 
     def __init__(self, code: grpc.StatusCode, message: str, details: Sequence[gateway_pb2.ErrorDetail] = ()) -> None:

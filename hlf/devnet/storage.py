@@ -17,10 +17,10 @@ _PORTS = "ports.json"
 
 
 class Storage:
-    """A devnet's folder.
+    """The folder in which devnet keeps its state: keys, CA databases, chaincode packages, ports and the ledger.
 
     Args:
-        folder: The folder's path. None uses a temporary folder, with the ledger and registries in memory.
+        folder: The folder's path. None uses a temporary folder, with the ledger, CA databases and packages in memory.
     """
 
     def __init__(self, folder: Path | None) -> None:

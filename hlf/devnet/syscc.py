@@ -42,7 +42,7 @@ def signed_data(params: TransactionParams) -> SignedData:
 
 
 class QSCC:
-    """Queries of one peer's ledger."""
+    """Devnet's `qscc` system chaincode, which answers queries for a ledger's height, blocks and transactions."""
 
     name = "qscc"
 
@@ -114,7 +114,7 @@ class QSCC:
 
 
 class CSCC:
-    """Queries of one peer's channels."""
+    """Devnet's `cscc` system chaincode, which answers queries for a peer's channels and their configuration."""
 
     name = "cscc"
 

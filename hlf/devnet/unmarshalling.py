@@ -18,7 +18,7 @@ Parse: TypeAlias = Callable[[bytes], Any]
 
 
 class UnmarshallingInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[misc] # published without types
-    """Parse requests here, so that one which cannot be parsed gets the status that Fabric's servers give."""
+    """A gRPC interceptor that parses each request, and answers a malformed one with the same status as Fabric does."""
 
     def __init__(self) -> None:
         self._handlers: dict[str, Handler] = {}

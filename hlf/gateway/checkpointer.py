@@ -36,7 +36,7 @@ class CheckpointError(FabricError):
 
 
 class InMemoryCheckpointer:
-    """A checkpointer that keeps its position in memory."""
+    """A record in memory of how far an event listener has got in the chain, so that it can resume from there."""
 
     def __init__(self, block_number: int | None = None, transaction_id: str | None = None) -> None:
         self._block_number = block_number
@@ -57,11 +57,11 @@ class InMemoryCheckpointer:
         self._save_position(block_number + 1, None)
 
     def checkpoint_transaction(self, block_number: int, transaction_id: str) -> None:
-        """Record that an event listener has processed a block up to this transaction, so that it resumes after that."""
+        """Record that an event listener has processed a block up to and including this transaction."""
         self._save_position(block_number, transaction_id)
 
     def checkpoint_chaincode_event(self, event: ChaincodeEvent) -> None:
-        """Record that an event listener has processed this chaincode event, so that it resumes after the event."""
+        """Record that an event listener has processed everything up to and including this chaincode event."""
         self.checkpoint_transaction(event.block_number, event.transaction_id)
 
     def _save_position(self, block_number: int, transaction_id: str | None) -> None:

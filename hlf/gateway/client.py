@@ -23,7 +23,7 @@ _DEADLINE_SLACK_S = 0.05
 
 
 class Stream(Protocol):
-    """A running server stream: its messages, and a way to end it from another thread."""
+    """The interface of a gRPC response stream, which can be iterated over and cancelled from another thread."""
 
     def __iter__(self) -> Iterator[Any]: ...
 
@@ -41,7 +41,10 @@ class Closeable(Protocol):
 
 
 class GatewayClient:
-    """One method per RPC. gRPC failures are converted to `GatewayError`s that name the transaction."""
+    """A low-level client with one method for each RPC of a peer's Gateway and Deliver services.
+
+    A failed unary call raises a `GatewayError` that names the transaction.
+    """
 
     def __init__(self, channel: grpc.Channel, timeouts: Timeouts) -> None:
         self._gateway = gateway_pb2_grpc.GatewayStub(channel)

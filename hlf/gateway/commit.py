@@ -88,7 +88,10 @@ class Commit(Signable):
 
 
 class SubmittedTransaction(Commit):
-    """A `Commit` that also has the submitted transaction and its result, which applies if it commits as valid."""
+    """A transaction that the orderer has accepted, with its chaincode result and a way to wait for its commit.
+
+    The result holds only if `status()` shows that the transaction was committed as valid.
+    """
 
     def __init__(
         self,

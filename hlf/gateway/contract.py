@@ -20,7 +20,7 @@ _KEEP_LOCAL = {"local": b""}
 
 
 class Contract:
-    """One chaincode, called by function name and arguments."""
+    """A client's handle on one chaincode in a channel, through which it runs queries and submits transactions."""
 
     def __init__(self, client: GatewayClient, signer: Signer, channel_name: str, chaincode_name: str) -> None:
         self._client = client
@@ -49,7 +49,8 @@ class Contract:
     def evaluate_locally(self, name: str, *args: str | bytes) -> bytes:
         """Run a chaincode query on a peer of the gateway's own organisation only, and return its result.
 
-        An answer to a query carries no signature, so use this for everything that you trust.
+        A query's result is not signed, so another organisation's peer could falsify it. Use this method whenever you
+        rely on the result.
 
         Raises:
             EvaluateError: None of the organisation's peers answered, or the chaincode returned an error.
@@ -100,7 +101,7 @@ class Contract:
         transient: Mapping[str, bytes] | None = None,
         endorsing_organizations: Sequence[str] = (),
     ) -> Proposal:
-        """Return a proposal with a new transaction ID, for callers that take each step themselves.
+        """Return a proposal with a new transaction ID, for callers that sign, endorse and submit in separate steps.
 
         Args:
             name: Name of the chaincode function.

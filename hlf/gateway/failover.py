@@ -55,19 +55,28 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         return call
 
     def unary_stream(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        """Return a callable for a server-streaming RPC on the current peer. An outage moves later calls to the next."""
+        """Return a callable for a server-streaming RPC on the current peer.
+
+        If the stream ends because that peer is unavailable, later calls go to the next peer.
+        """
         return self._streaming_call_with_failover(
             [channel.unary_stream(method, *args, **kwargs) for channel in self._channels]
         )
 
     def stream_unary(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        """Return a callable for a client-streaming RPC on the current peer. An outage moves later calls to the next."""
+        """Return a callable for a client-streaming RPC on the current peer.
+
+        If the call fails because that peer is unavailable, later calls go to the next peer.
+        """
         return self._streaming_call_with_failover(
             [channel.stream_unary(method, *args, **kwargs) for channel in self._channels]
         )
 
     def stream_stream(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        """Return a callable for a bidirectional RPC on the current peer. An outage moves later calls to the next."""
+        """Return a callable for a bidirectional RPC on the current peer.
+
+        If the stream ends because that peer is unavailable, later calls go to the next peer.
+        """
         return self._streaming_call_with_failover(
             [channel.stream_stream(method, *args, **kwargs) for channel in self._channels]
         )
@@ -86,7 +95,10 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         """Do nothing, because the caller owns the underlying gRPC channels and closes them."""
 
     def _streaming_call_with_failover(self, calls: Sequence[Callable[..., Any]]) -> Callable[..., Any]:
-        """Return a callable for a streaming RPC on the current peer. An outage moves later calls to the next."""
+        """Return a callable that starts a streaming RPC on the current peer. `calls` has one callable per peer.
+
+        If the stream ends because that peer is unavailable, later calls go to the next peer.
+        """
 
         def call(request: Any, **options: Any) -> Any:
             index = self._current

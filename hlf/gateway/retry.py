@@ -140,7 +140,7 @@ class RetryingContract:
 
         If that organisation's peers are unavailable, the query fails, because other organisations' answers cannot be
         verified. Their peers are asked, with one warning, only if the client's organisation has not installed the
-        chaincode and none of its peers has ever answered a query of this object.
+        chaincode and none of its peers has ever returned a result to this object.
         """
         try:
             answer = self._contract.evaluate_locally(name, *args)
@@ -224,10 +224,9 @@ def is_transient(error: GatewayError) -> bool:
 def is_doubtful(error: GatewayError) -> bool:
     """Return whether a failed gateway call changed nothing on the ledger, but might or might not succeed if repeated.
 
-    This is true of a failed query or endorsement whose error is neither known to be temporary (`is_transient`) nor
-    known to be permanent, as when the chaincode rejected the call or the request was invalid. It is also true of a
-    transaction that was committed as invalid for failing its endorsement policy, because the channel's membership may
-    have just changed.
+    This is true of a failed query or endorsement whose error is not known to be either temporary (`is_transient`) or
+    permanent (a rejection by the chaincode, an invalid request). It is also true of a transaction that was committed as
+    invalid for failing its endorsement policy, because the channel's membership may have just changed.
     """
     if isinstance(error, CommitError):
         return error.status.name == _POLICY_FAILURE

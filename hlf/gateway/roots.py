@@ -75,7 +75,12 @@ class ChannelRoots:
         return None
 
     def _majority_msp(self, msp_id: str) -> MSP:
-        """Return an organisation's MSP with the CA certificates on which most organisations' peers agree, or raise."""
+        """Return an organisation's MSP with the CA certificates that the peers of most organisations report for it.
+
+        Raises:
+            GatewayError: Too few organisations' peers answered.
+            FabricError: No majority reports the same certificates (FL-LEDGER-ROOTS).
+        """
         named: dict[frozenset[bytes], MSP] = {}
         votes: Counter[frozenset[bytes]] = Counter()
         for config in self._configs.values():

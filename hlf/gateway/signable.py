@@ -18,7 +18,10 @@ Sign = Callable[[bytes], bytes]
 
 @dataclass(frozen=True)
 class Signer:
-    """The identity with which the gateway acts, and its signer. Without `sign`, everything is signed offline."""
+    """The identity on whose behalf a gateway client makes requests, and the function that signs them.
+
+    If that function, `sign`, is None, the caller must sign every request offline.
+    """
 
     identity: Identity
     sign: Sign | None = field(repr=False)
@@ -42,10 +45,10 @@ class Signer:
 
 
 class Signable(ABC):
-    """Base class of requests that must be signed before they are sent.
+    """Base class of gateway requests that must be signed before they are sent.
 
-    To sign elsewhere: take `get_bytes()` and `get_digest()`, have the digest signed, and hand bytes and signature
-    to the gateway's matching `new_signed_…` method, in this process or another.
+    To sign a request offline, save `get_bytes()` and have `get_digest()` signed. Then pass the bytes and the signature
+    to the matching `Gateway.new_signed_…` method, in this process or another.
     """
 
     def __init__(self, signer: Signer) -> None:

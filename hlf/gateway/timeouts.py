@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Timeouts:
-    """Seconds for each step, as the official clients recommend them.
+    """The gateway client's timeouts in seconds. The defaults follow the advice of Fabric's official clients.
 
     Attributes:
         evaluate: Timeout for a query at one peer.

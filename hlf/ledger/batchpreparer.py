@@ -19,12 +19,12 @@ _VALID = int(transaction_pb2.VALID)
 
 @dataclass(frozen=True)
 class PreparedBatch:
-    """Everything that a block adds to the ledger.
+    """The validation statuses, state updates and history entries that committing one block adds to the ledger.
 
     Attributes:
         statuses: The final validation status of each transaction, in order.
         updates: The changes to the world state.
-        history: Namespace, key and height of every valid write.
+        history: The namespace, key and version (block and transaction number) of every valid write.
         rwsets: The valid transactions' read/write sets, by position in the block.
     """
 

@@ -31,7 +31,7 @@ class TxStatus:
 
 
 class BlockStore:
-    """The blocks and the transaction index over one connection."""
+    """Access to a ledger's stored blocks and its index of transactions, through one SQLite connection."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._connection = connection

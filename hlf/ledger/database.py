@@ -51,7 +51,7 @@ class LedgerCorrupt(RuntimeError):  # noqa: N818 -- says what is the matter
 
 
 class Database:
-    """The connections to one ledger's file.
+    """A ledger's SQLite database, with one connection for writing and a pool of connections for reading.
 
     Args:
         directory: The ledger's directory, created if absent. None keeps the ledger in memory until it is closed.

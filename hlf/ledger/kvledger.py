@@ -61,7 +61,10 @@ class CommittedBlock:
 
 
 class KVLedger:
-    """One channel's ledger. Reading is safe from any thread; only one at a time commits."""
+    """One channel's ledger: its blocks, world state, key history and transaction index.
+
+    Any thread may read it, but only one thread at a time may commit blocks.
+    """
 
     def __init__(self, database: Database, channel_id: str) -> None:
         self._database = database

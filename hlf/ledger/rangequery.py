@@ -20,10 +20,10 @@ MAX_DEGREE = 50
 
 
 class MerkleSummary:
-    """A Merkle tree that grows from the left and keeps only what it still needs.
+    """A Merkle tree over a range query's results, built incrementally, which stands in for them in the read set.
 
-    Level 1 holds hashes of ``max_degree + 1`` results each; when a level has more than ``max_degree`` hashes, they
-    become one hash of the next level.
+    Level 1 holds hashes of ``max_degree + 1`` results each. When a level has more than ``max_degree`` hashes, they are
+    replaced by one hash on the next level, so that little memory is needed.
     """
 
     def __init__(self, max_degree: int) -> None:
@@ -78,8 +78,8 @@ class MerkleSummary:
     def to_proto(self) -> kv_rwset_pb2.QueryReadsMerkleSummary:
         """Return the Merkle tree of a range query's results as the message that goes into a read/write set.
 
-        The `QueryReadsMerkleSummary` holds the maximum number of children per node, the number of the tree's top level,
-        and the hashes on that level.
+        The `QueryReadsMerkleSummary` holds `max_degree` (the most hashes that a level keeps uncombined), the number of
+        the tree's top level, and the hashes on that level.
         """
         return kv_rwset_pb2.QueryReadsMerkleSummary(
             max_degree=self._max_degree, max_level=self._max_level, max_level_hashes=self.hashes
@@ -87,7 +87,7 @@ class MerkleSummary:
 
 
 class RangeQueryResults:
-    """Collect the reads of one range query."""
+    """The keys and versions that one range query has read, recorded so that validators can detect phantom reads."""
 
     def __init__(self, max_degree: int = MAX_DEGREE) -> None:
         self._max_degree = max_degree

@@ -22,7 +22,7 @@ class RWSetError(ValueError):
 
 
 class Height(NamedTuple):
-    """A version: the block and the transaction in it that wrote a value last."""
+    """A ledger key's version: the number of the block that last wrote it, and the transaction's index in that block."""
 
     block: int
     tx: int
@@ -195,7 +195,7 @@ class CollectionRWSet:
 
 @dataclass(frozen=True)
 class NsRWSet:
-    """One namespace's part of a transaction: its ``KVRWSet`` and its collections'."""
+    """A transaction's reads and writes in one chaincode's namespace: the public ones, and hashes of private ones."""
 
     namespace: str
     kv: kv_rwset_pb2.KVRWSet
@@ -244,7 +244,7 @@ class TxRWSet:
         """Decode a transaction's serialised read/write set into its namespaces and collections.
 
         Raises:
-            RWSetError: The bytes are not a read/write set at some level.
+            RWSetError: The read/write set, or a message nested in it, cannot be parsed.
         """
         try:
             message = rwset_pb2.TxReadWriteSet.FromString(data)
@@ -269,7 +269,7 @@ def _parse_namespace_rwset(message: rwset_pb2.NsReadWriteSet) -> NsRWSet:
 
 @dataclass(frozen=True)
 class PrivateRWSet:
-    """A collection's writes in the clear."""
+    """A transaction's plaintext writes to one private data collection, and the hash of their serialised form."""
 
     hash: bytes
     kv: kv_rwset_pb2.KVRWSet

@@ -27,7 +27,7 @@ TOTAL_QUERY_LIMIT = 100_000
 
 
 class SimulationError(Exception):
-    """A request that a simulation must refuse."""
+    """A transaction simulator cannot perform an operation, such as a write after a paginated query."""
 
 
 class TxSimulator:
@@ -206,7 +206,10 @@ class TxSimulator:
 
 
 class _RangeQuery:
-    """Iterate over a range as serialised KVs, and record the keys and versions that were returned."""
+    """An iterator over a world state key range, which yields each key and value as a serialised `KV` message.
+
+    It records the keys and versions that it has yielded, for the transaction's phantom read check.
+    """
 
     def __init__(self, snapshot: Snapshot, namespace: str, start: str, end: str) -> None:
         self.namespace = namespace
@@ -250,14 +253,14 @@ class _RangeQuery:
 
 
 class ResultsIterator:
-    """Cut a query's results into the responses that travel to the chaincode.
+    """An iterator that splits a ledger query's results into batches, which the peer sends to the chaincode in turn.
 
     For an ordinary query, the iterator reads one result ahead, to know whether more results follow. A paginated query
     gives a single response, which includes the bookmark of the next page.
 
     Args:
         results: Serialised results.
-        limit: How many of them are returned at most.
+        limit: Maximum total number of results to return.
         bookmark: Function that returns the next page's start key. None if the query is not paginated.
     """
 

@@ -42,7 +42,7 @@ class Update(NamedTuple):
 
 
 class UpdateBatch:
-    """What the valid transactions of one block write, the last write of a key only."""
+    """The pending world state writes of one block's valid transactions. Only the last write to each key is kept."""
 
     def __init__(self) -> None:
         self._updates: dict[tuple[str, str], dict[bytes, Update]] = {}
@@ -79,7 +79,7 @@ class UpdateBatch:
 
 
 class StateDB:
-    """World state over one connection: the writer's, or a snapshot's."""
+    """Access to the world state through one SQLite connection: the ledger's writing connection or a snapshot's."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._connection = connection
@@ -183,7 +183,7 @@ class StateDB:
 
 
 class HistoryDB:
-    """Which transactions wrote a key; the values are in the blocks."""
+    """An index of which transactions wrote each ledger key. The written values are stored only in the blocks."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._connection = connection
@@ -202,10 +202,12 @@ class HistoryDB:
 
 
 class Snapshot:
-    """The ledger as of one block, whatever is committed meanwhile. Close it, or the write-ahead log grows.
+    """A read-only view of the ledger at one height, which later commits do not change.
+
+    Close it promptly, because SQLite's write-ahead log keeps growing while it is open.
 
     Attributes:
-        height: How many blocks it holds.
+        height: The number of blocks in the snapshot.
         state: World state at that height.
         history: The history index at that height.
     """

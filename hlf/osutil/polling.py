@@ -11,7 +11,10 @@ _Result = TypeVar("_Result")
 
 
 def poll_until(condition: Callable[[], object], interval_s: float, timeout_s: float = math.inf) -> bool:
-    """Wait until `condition()` is true, and return whether that happened in time. It is called at least once."""
+    """Call `condition` every `interval_s` seconds until it is true, and return False if `timeout_s` passes first.
+
+    The result is otherwise True. `condition` is called at least once.
+    """
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() >= deadline:

@@ -64,10 +64,10 @@ def claim(host: str, port: int) -> bool:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return `count` different free ports of the loopback interface.
+    """Return `count` different free TCP ports of the loopback interface, and reserve them for this process.
 
-    The ports are reserved, because nothing listens on them until the caller's servers start. No other process of this
-    user gets them while this one runs, or for at least a minute.
+    The reservation keeps this user's other processes from choosing the ports before the caller's servers listen on
+    them. It lasts as long as this process runs, and at least a minute.
 
     Raises:
         OSError: Too few ports are free.

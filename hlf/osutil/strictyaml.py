@@ -18,10 +18,10 @@ _NUMBER = re.compile(r"([+-]?(?:[0-9]{1,20}(?:\.[0-9]{0,20})?|\.[0-9]{1,20})(?:[
 
 
 class Field:
-    """One node of the document, with the path that leads to it.
+    """A value in a YAML or JSON document, with methods that check its type and report errors with its location.
 
     Args:
-        node: The node, as `yaml.compose` returns it.
+        node: The value's node, as `yaml.compose` returns it.
         path: The dotted path of field names that leads to the node.
         source: The file's name for error messages, or "" to omit it.
         error_class: The exception class to raise for invalid content.

@@ -74,7 +74,7 @@ def _escape_setting_value(value: str, end: str) -> str:
     """Return text escaped for use as the value of a setting in a systemd unit file.
 
     Each `%` is doubled. systemd joins the next line to a value that ends in a backslash, and drops trailing white
-    space. To prevent both, such a value gets the suffix `end`, which the caller chooses to keep its meaning.
+    space. To prevent both, `end` is appended to such a value. It should be harmless, such as "/" after a folder's path.
     """
     return value.replace("%", "%%") + (end if value.endswith(("\\", " ", "\t")) else "")
 

@@ -15,7 +15,7 @@ NONCE_BYTES = 24
 
 
 class Signer(Protocol):
-    """The interface of a signer: a `SigningIdentity`, or a caller's own key store with the same two methods."""
+    """The interface of an identity that can sign: a `SigningIdentity`, or any object with `serialize` and `sign`."""
 
     def serialize(self) -> bytes:
         """Return the signer's MSP ID and certificate as `SerializedIdentity` protobuf bytes."""

@@ -128,7 +128,7 @@ def endorse(payload: bytes, signer: Signer) -> proposal_response_pb2.Endorsement
 
 @dataclass(frozen=True)
 class UnpackedProposal:
-    """A proposal with all its layers parsed, and the header bytes as they came."""
+    """A transaction proposal with its nested protobuf messages parsed, and its original header bytes for hashing."""
 
     proposal_bytes: bytes
     proposal: proposal_pb2.Proposal

@@ -19,7 +19,7 @@ MAX_BLOCK = 2**64 - 1
 
 
 class EndorsementMismatch(ValueError):  # noqa: N818 -- Fabric's own words for it
-    """Endorsements that do not make a transaction: none, unsuccessful, or unequal."""
+    """The endorsers' responses cannot form a transaction: one reports a failure, they differ, or none is endorsed."""
 
 
 def create_tx(
@@ -116,7 +116,7 @@ def seek_envelope(
 
 @dataclass(frozen=True)
 class UnpackedEnvelope:
-    """An envelope with payload and headers parsed; its data is still bytes."""
+    """A Fabric envelope whose payload and headers are parsed. The data inside the payload is still serialised."""
 
     envelope: common_pb2.Envelope
     payload: common_pb2.Payload
@@ -144,7 +144,7 @@ def unpack_envelope(data: bytes | common_pb2.Envelope) -> UnpackedEnvelope:
 
 @dataclass(frozen=True)
 class UnpackedTransaction:
-    """The one action of an endorser transaction, parsed down to the chaincode's answer."""
+    """An endorser transaction with its nested protobuf messages parsed, including the chaincode's response."""
 
     header: bytes
     action_payload: transaction_pb2.ChaincodeActionPayload

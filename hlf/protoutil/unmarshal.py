@@ -10,7 +10,7 @@ _Message = TypeVar("_Message", bound=Message)
 
 
 class MalformedMessage(ValueError):  # noqa: N818 -- what it is, not that it is an error
-    """Bytes that are not the message they should be, or a message that lacks a part."""
+    """A protobuf message cannot be parsed as the expected type, or lacks a required part."""
 
 
 def unmarshal(message_type: type[_Message], data: bytes) -> _Message:

@@ -74,7 +74,11 @@ async def _not_found(http: HTTPRequest, _: Exception) -> Response:
 
 
 class _Endpoint:
-    """The ASGI app for one path. Unlike a function, it gets every method, and can reject one in Fabric CA's format."""
+    """The ASGI app for one URL path of the CA's REST API.
+
+    It is a class because Starlette then passes it requests with any HTTP method, so that it can reject an unsupported
+    method in Fabric CA's error format.
+    """
 
     def __init__(self, ca: FabricCA, methods: Mapping[str, tuple[Handler, int]]) -> None:
         self._ca = ca

@@ -24,7 +24,10 @@ _FALSE = {"0", "f", "F", "FALSE", "false", "False"}
 
 @dataclass(frozen=True)
 class Attribute:
-    """A name and a value; ``ecert`` puts it into enrolment certificates unless the request says otherwise."""
+    """A name and value that a Fabric CA stores for a registered identity.
+
+    If `ecert` is true, the attribute goes into the identity's certificates, unless an enrolment lists those to use.
+    """
 
     name: str
     value: str
@@ -58,7 +61,10 @@ def split(values: str) -> list[str]:
 
 
 def merge(old: Iterable[Attribute], new: Iterable[Attribute]) -> tuple[Attribute, ...]:
-    """Return an identity's CA attributes with `new` added or replacing old ones. An empty value removes one."""
+    """Return an identity's CA attributes `old`, with the attributes in `new` added or replacing those of the same name.
+
+    An attribute whose new value is empty is removed.
+    """
     merged = {attribute.name: attribute for attribute in old}
     for attribute in new:
         if attribute.value:
@@ -78,7 +84,8 @@ def for_certificate(
         requests: Pairs of attribute name and whether it is optional. None selects the attributes marked ``ecert``.
 
     Returns:
-        Values by name, or None for no extension at all.
+        The selected values by name. None, meaning that the certificate gets no attribute extension, if `requests` is
+            None and no attribute is marked ``ecert``.
 
     Raises:
         AttributeRefused: A required attribute is missing.

@@ -27,7 +27,7 @@ LIFETIME = datetime.timedelta(days=10 * 365)
 
 @dataclass(frozen=True)
 class CertificateAuthority:
-    """A root certificate with its key, which appears in no repr."""
+    """A root CA's certificate and private key, with which it issues certificates. `repr` omits the key."""
 
     certificate: x509.Certificate
     private_key: ec.EllipticCurvePrivateKey = field(repr=False, compare=False)

@@ -45,7 +45,7 @@ MAX_ENROLLMENTS = 82
 
 
 class RequestRefused(Exception):  # noqa: N818 -- what happened
-    """A request that gets an error envelope."""
+    """The CA rejects a request, and responds with this HTTP status, Fabric CA error code and message."""
 
     def __init__(self, status: int, code: int, message: str) -> None:
         super().__init__(message)

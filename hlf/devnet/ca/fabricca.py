@@ -52,12 +52,12 @@ RevocationListener = Callable[[x509.CertificateRevocationList], None]
 
 
 class FabricCA:
-    """A certificate authority with Fabric CA's rules; `create_app` puts its REST API in front.
+    """A devnet organisation's certificate authority, which follows Fabric CA's rules. `create_app` serves its REST API.
 
     Args:
         name: The CA's name, by which requests may address it.
         authority: The CA that signs members' certificates and revocation lists.
-        tls_authority: The CA that signs certificates of the profile ``tls``.
+        tls_authority: The CA that signs TLS certificates, which an enrolment requests with the profile ``tls``.
         registry: The database of identities, affiliations and certificates.
     """
 

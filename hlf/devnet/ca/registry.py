@@ -75,7 +75,10 @@ class IssuedCertificate:
 
 
 class Registry:
-    """The database; a path of ``:memory:`` keeps nothing."""
+    """The SQLite database in which a devnet CA records its identities, affiliations and issued certificates.
+
+    With the path ``:memory:``, nothing is written to disk.
+    """
 
     def __init__(self, path: str | Path) -> None:
         self._lock = threading.RLock()

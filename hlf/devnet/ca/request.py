@@ -17,14 +17,14 @@ _FALSE = {"", "0", "f", "false"}
 
 @dataclass(frozen=True)
 class Request:
-    """One HTTP request.
+    """An HTTP request to devnet's CA, with type-checked access to its JSON body and query parameters.
 
     Attributes:
         method: GET, POST, PUT, DELETE or HEAD.
-        uri: Path and query exactly as sent: tokens sign it.
+        uri: The path and query string exactly as sent, because the authorisation token's signature covers them.
         authorization: The Authorization header's value, or "" if there is none.
         body: The body's bytes, exactly as sent.
-        query: Decoded parameters.
+        query: The decoded parameters of the query string.
         name: The identity or affiliation named in the path.
     """
 

@@ -54,7 +54,7 @@ class Network:
         directory: Directory for the network's files. None for a temporary one that is removed on exit.
         chaincode: The chaincode's name.
         command: The command that starts one organisation's chaincode process. Files that it names are also looked for
-            in the current directory. With None, devnet runs the chaincode in its own process instead, which
+            in the current directory. With None, the chaincode runs inside devnet's process instead, which
             halves the computing cost.
         inside: The factory of the in-process chaincode, as ``module:name`` in an installed package. It is called with
             all MSP ids.

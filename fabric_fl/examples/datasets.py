@@ -1,4 +1,4 @@
-"""The public data sets of the examples on tables: each organisation's records, the schema, and the target.
+"""Public tabular data sets for the examples: each one's records by organisation, schema and target variable.
 
 Splits, seeds and training were fixed before anything was trained.
 """
@@ -23,7 +23,7 @@ class ExamplesMissingError(FabricFLError):
 
 @dataclass(frozen=True)
 class Site:
-    """One organisation of an example."""
+    """One organisation in an example data set: its name, the style of its table's file (`habit`), and its records."""
 
     name: str
     habit: FileStyle

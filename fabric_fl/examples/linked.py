@@ -33,13 +33,14 @@ _SEED = 1
 
 @dataclass(frozen=True)
 class Holder:
-    """An organisation that brings columns.
+    """An organisation in the vertical federated loan example, which holds some of the data set's columns.
 
     Attributes:
         file: The file name of its table.
         columns: The table's header for each column of the original data.
-        number: The format string of its insurance numbers.
-        part: The text of the part file that it sends to the creator, without its name and number of records.
+        number: The format string with which its table writes the insurance numbers that identify people.
+        part: The YAML schema of its columns, which it sends to the task's creator, without the lines for its name and
+            number of records.
     """
 
     file: str
@@ -126,6 +127,7 @@ def write_files(home: Path) -> tuple[dict[str, Path | None], Path]:
 
 
 def _partial_schema_file_name(holder: Holder) -> str:
+    """Return the name of the YAML file in which an organisation describes its columns of the linked analysis."""
     return f"{Path(holder.file).stem}.part.yaml"
 
 
@@ -174,6 +176,9 @@ def joined_odds() -> tuple[int, list[Pooled]]:
 
 
 def _range_indicators(numbers: Any, cuts: tuple[int, ...]) -> list[Any]:
-    """Return a mask of the numbers in each range from one cut point to the next; the last range has no end."""
+    """Return indicator variables for binned numbers: one boolean mask per bin, from each cut point up to the next.
+
+    The last bin has no upper limit. Numbers below the first cut point are in no bin, and form the reference group.
+    """
     ends = (*cuts[1:], np.inf)
     return [(numbers >= low) & (numbers < high) for low, high in zip(cuts, ends, strict=True)]

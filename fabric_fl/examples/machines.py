@@ -46,10 +46,10 @@ Rule = Callable[[Array, Array], Array]
 
 @dataclass(frozen=True)
 class Plant:
-    """One of the plants.
+    """One of the simulated industrial plants in the machine maintenance example.
 
     Attributes:
-        wear: A machine's mean wear per day. At a total wear of about 1, it hardly runs.
+        wear: A machine's mean wear per day. At a total wear of 1, its risk of breaking down is 25% a day.
         every: Days between two services.
     """
 
@@ -71,7 +71,7 @@ class History:
     """The simulated history of some machines.
 
     Attributes:
-        log: A step for each machine and day.
+        log: One transition (state, action, reward, next state) for each machine and day.
         breakdowns: The total number of breakdowns.
     """
 

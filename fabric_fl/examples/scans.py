@@ -54,7 +54,7 @@ _COLUMNS, _PIXEL = 10, 5
 
 @dataclass(frozen=True)
 class Scans:
-    """Scans `[n, 1, 8, 8]` from 0 to 1, and the digits that they show `[n]`."""
+    """Images of handwritten digits, `x` `[n, 1, 8, 8]` with values from 0 to 1, and their labels `y` `[n]`."""
 
     x: Array = field(repr=False)
     y: Array = field(repr=False)
@@ -122,7 +122,7 @@ def picture(scans: Scans, common: Array, own: Mapping[str, Array]) -> str:
 
 
 def _pixels(scan: Array, left: int, top: int) -> Sequence[str]:
-    """Return SVG rectangles for a scan's non-zero pixels."""
+    """Return an SVG rectangle for each non-zero pixel of a digit's image, whose corner is drawn at `left`, `top`."""
     return [
         f'<rect x="{left + column * _PIXEL}" y="{top + row * _PIXEL}" width="{_PIXEL}" height="{_PIXEL}" '
         f'fill="white" fill-opacity="{scan[row, column]:.2f}"/>'

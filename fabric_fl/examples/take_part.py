@@ -44,7 +44,7 @@ def train(net: Any, data: Any, epochs: int, learning_rate: float) -> None:
 
 
 def main(organisation: str, file: str) -> None:
-    """Take part in the task until it ends, and save the common model's weights beside the data file."""
+    """Train as a clinic in the example task `scans` until it ends; save the final weights beside the data file."""
     data = dataset(file, "")
 
     def fit(net: Any, job: Any) -> None:

@@ -101,4 +101,5 @@ __getattr__ = loader(
 
 
 def __dir__() -> list[str]:
+    """List this package's names for `dir()`, including the public ones that are imported only on first use."""
     return sorted({*globals(), *__all__})

@@ -34,7 +34,7 @@ _REMEDIES = {
 
 
 class LearningError(FabricFLError):
-    """Something that stops an organisation from training or evaluating. Nothing was sent."""
+    """An organisation cannot train or evaluate a model. Nothing was sent to the other organisations."""
 
     code = "FL-LEARN-FAILED"
 
@@ -55,7 +55,7 @@ class ModelError(LearningError):
 
 
 class TrainerError(LearningError):
-    """A method of the trainer returned what cannot be used."""
+    """A method of the trainer, such as `train` or `evaluate`, returned an invalid result."""
 
     code = "FL-TRAINER-RESULT"
     remedy = "Correct that method and start the program again: it continues where it stopped. Nothing was sent."
@@ -69,7 +69,7 @@ class OptionError(LearningError, ValueError):
 
 
 class TrainingError(LearningError):
-    """Training gave nothing that could be sent."""
+    """Training produced no usable update, for example because the weights became NaN or infinite."""
 
     code = "FL-TRAIN-DIVERGED"
     remedy = (
@@ -79,7 +79,7 @@ class TrainingError(LearningError):
 
 
 class LearningUnavailableError(LearningError):
-    """TensorFlow Federated does not run here."""
+    """A library that the model needs, such as TensorFlow Federated or PyTorch, is missing or cannot run here."""
 
     code = "FL-LEARN-PLATFORM"
     remedy = "Train on Linux x86-64 with Python 3.11, or with NumpyTrainer or a custom trainer."

@@ -53,7 +53,10 @@ class Probe:
 
 
 def fixed_numbers(shape: tuple[int, ...], place: int) -> Array:
-    """Return pseudo-random float32 values from -1 to 1, identical on all platforms. `place` selects the sequence."""
+    """Return an array of pseudo-random float32 values from -1 to 1, identical on all platforms, for testing models.
+
+    `place` acts as the seed, so that different tensors can get different values.
+    """
     drawn = hashlib.shake_256(b"fl/probe/v1").digest(2 * _PERIOD)
     numbers = (np.frombuffer(drawn, "<u2") / 32768 - 1).astype(np.float32)
     return np.resize(np.roll(numbers, -101 * place), shape)

@@ -186,6 +186,7 @@ def _undo_float32_rounding(value: Any) -> float:
 
 
 def _top_level_package_name(thing: Any) -> str:
+    """Return the name of the top-level package that defines a class or function, such as `keras`; "" if unknown."""
     return str(getattr(thing, "__module__", "")).partition(".")[0]
 
 
@@ -202,7 +203,10 @@ def _given_and_default_config(metric: Any) -> tuple[Mapping[str, Any], Mapping[s
 
 
 def _differing_settings(given: Mapping[str, Any], usual: Mapping[str, Any]) -> list[str]:
-    """Return `name=value` for each setting that affects training and differs between `given` and `usual`."""
+    """Return `name=value` for each setting of a loss, optimizer or metric that is not the same as in `usual`.
+
+    `given` has the settings of the user's object. Settings that do not affect training are ignored.
+    """
     return [
         f"{name.strip('_')}={value!r}"
         for name, value in given.items()

@@ -1,4 +1,4 @@
-"""The allowlist of model-building functions that a task may have imported on this machine; empty by default.
+"""The allowlist of model-building functions that tasks may import on this machine; it is empty by default.
 
 Tasks come from other organisations, so the person who runs a command or program lists the trusted factories by their
 full names. A permission never comes from a task file, the ledger or a web page.
@@ -27,5 +27,8 @@ def allowing(*names: str) -> Iterator[None]:
 
 
 def allowed_factories(given: Collection[str] = ()) -> frozenset[str]:
-    """Return the currently allowed factory names together with `given`, which may be a single string."""
+    """Return the names of the model-building functions that may be imported now, plus those in `given`.
+
+    `given` may be a single name.
+    """
     return _names.get() | frozenset((given,) if isinstance(given, str) else given)

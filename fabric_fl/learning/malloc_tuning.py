@@ -24,7 +24,7 @@ _holders = 0
 
 
 class KeptMemory:
-    """Keep freed memory in the process from `hold` until the last holder calls `release`.
+    """Make glibc's malloc keep freed memory for reuse, for as long as any instance is between `hold` and `release`.
 
     Has no effect if environment variables configure malloc, or if the C library is not glibc.
     """

@@ -153,7 +153,7 @@ class Classification:
         return float(np.mean(known)) if known else None
 
     def of(self, number: int, metric: _Metric) -> float | None:
-        """Return a one-against-rest metric; None if the class does not exist or the metric is undefined."""
+        """Return a metric of class `number` against all others; None if there is no such class or it is undefined."""
         if number >= self.classes:
             return None
         if self.true.ndim == 2:

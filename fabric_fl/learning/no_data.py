@@ -17,7 +17,7 @@ class NoData:
     """
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Reject the task, because training in it needs data."""
+        """Raise DataError, because this organisation has no data with which to train in the task."""
         raise no_data_error(task)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:

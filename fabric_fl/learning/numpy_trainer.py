@@ -57,10 +57,10 @@ class NumpyTrainer(BaseTrainer):
             (features, labels, weights); or, if the task has a schema, a table: a file, a DataFrame, or a
             database cursor after its query. A folder that `fabric-fl data pack` has written, or one with arrays, may be
             larger than the memory.
-        holdout: What to score and evaluate on, never trained on: the same without weights, or a share of the data
-            such as 0.2.
-        reading: How to read a table: its headers, units and words.
-        class_weight: How much the examples of a class count in training, by its number, as in Keras's `fit`.
+        holdout: Held-out data in the same forms as `data` but without weights, or a share of `data` such as 0.2. They
+            are used for scoring and evaluation, never for training.
+        reading: Options for reading a table: its column headers, units and category labels.
+        class_weight: Weight of each class in the loss, by class number, as in Keras's `fit`.
 
     Raises:
         DataError: The data are not finite numbers, or empty.
@@ -208,7 +208,7 @@ def _weights_as_float64(model: ModelBlob) -> Weights:
 
 
 def probabilities(task: TrainingTask, model: ModelBlob, x: npt.NDArray[Any]) -> Float64:
-    """Return the network's outputs for features `[n, inputs]`: numbers, or probabilities of classes."""
+    """Return a multilayer perceptron's predictions for features `[n, inputs]`: class probabilities, or numbers."""
     _parse_layer_widths(task.architecture, task.loss)
     output = network.forward(_weights_as_float64(model), np.asarray(x, np.float64))[-1]
     return output if task.loss == "mean_squared_error" else network.probabilities_of(output, task.loss)

@@ -16,7 +16,7 @@ Or keep your own training code, which works with any model, loss and optimizer (
 
 @contextmanager
 def offering_own_code() -> Iterator[None]:
-    """Suggest training with the user's own `fit` in any error that a `ModelError` causes in the `with` block."""
+    """Add a hint to errors in the `with` block that a `ModelError` caused: the user can supply their own `fit`."""
     try:
         yield
     except FabricFLError as error:

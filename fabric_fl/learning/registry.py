@@ -48,7 +48,9 @@ class Export:
 
 @dataclass(frozen=True)
 class Kind:
-    """The registry entry of a kind of model. Code is named as ``module:name``, and "" means that there is none.
+    """The registry entry of a kind of model, such as `keras`: its properties, and the code that implements it.
+
+    Code is named by its import path, ``module:name``; "" means that the kind has no such code.
 
     Attributes:
         trainers: Trainer classes, called as `trainer(data, holdout, reading=…)`. The first whose library is installed
@@ -70,22 +72,24 @@ class Kind:
         continues: Whether another task may continue from its newest model.
         outputs: Called as `outputs(task, model, terms, table)`; returns the predictions for the table's records, as
             arrays `[n]` by name. Empty if the model makes no predictions for single records.
-        needs: Called as `needs(task)`; returns the columns that a prediction requires. Empty if it requires all that
-            the schema does not flag.
-        reads: Called as `reads(task)`; returns the columns that it reads of a new record. Empty if it reads all.
+        needs: Called as `needs(task)`; returns the columns in which a record must have a value for a prediction. Empty
+            if the schema decides that.
+        reads: Called as `reads(task)`; returns the columns that the model reads for a prediction. Empty if it reads
+            all.
         keras: Called as `keras(model_spec, model)`; returns an equivalent `tf.keras.Model`.
         exports: Export formats by name.
         results: Called as `results(task, model)`; returns the tables that `fabric-fl results` shows.
         module: Called as `module(task, model)` with the task's record; returns the model in its own library.
         arrays: Called as `arrays(task, model, x)`; returns the model's outputs for an array of features.
-        counts: Version of the initial counts: 1 reports small counts as 0, and 2 rounds randomly to multiples of three.
+        counts: Version of the rule that protects the counts of records which organisations send before a task: 1
+            reports small counts as 0, and 2 rounds randomly to multiples of three.
         role: Called as `role(job, masked_role)`; returns the `CustomRole` that acts in place of the trainer's role.
         pieces: Called as `pieces(task, round)`; returns further inputs for aggregation and replay: by organisation, the
             size of each secret share in its update.
-        is_planned: Called as `is_planned(task, options, spec)` before joining; returns whether the task's model has the
-            options of its plan. Without it, only the kinds are compared.
-        follow_up: Called as `follow_up(organisation, task, options)` when a task with a plan has ended; takes part in
-            the further tasks of that plan.
+        is_planned: Called as `is_planned(task, options, spec)` before an organisation joins a task; returns whether the
+            task's model has the options in its analysis plan. Without it, only the kinds are compared.
+        follow_up: Called as `follow_up(organisation, task, options)` when a task with an analysis plan has ended; takes
+            part in the further tasks of that plan.
         review: Called as `review(model, spec, place)` before a task is created; yields notes for its creator.
         options: Called as `options(kind, fields, spec)`; raises `KindOptionError` if the fields do not fit the schema.
         again: Called as `again(task, trainers)`; returns the `ModelDescription` of the same analysis for new records.
@@ -136,7 +140,8 @@ class Kind:
     def fixed(self, trainers: int) -> dict[str, Any]:
         """Return the fields of a task specification that this kind of model dictates, and the creator cannot choose.
 
-        If the kind needs every organisation in each round, `k` and `min_updates` are the number of `trainers`.
+        If the kind needs every organisation in each round, the result sets `k` (trainers selected per round) and
+        `min_updates` to `trainers`, the number of trainers.
         """
         return {**({"k": trainers, "min_updates": trainers} if self.everybody else {}), **self.task}
 
@@ -185,7 +190,7 @@ _KIND_OF_ANALYSIS = "fabric_fl.analyses.jobs.kinds:kind_of_analysis"
 
 
 class _Kinds(MutableMapping[str, Kind]):
-    """Kinds by name. An analysis is loaded when its kind is first asked for."""
+    """The registry's mapping from names to kinds of model. A statistical analysis is imported on first access."""
 
     def __init__(self, others: Mapping[str, Kind], analyses: Iterable[str]) -> None:
         self._known: dict[str, Kind | None] = {**others, **dict.fromkeys(analyses)}

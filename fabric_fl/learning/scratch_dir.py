@@ -58,7 +58,11 @@ def remove_stale_folders(parent: Path) -> None:
 
 @contextmanager
 def _parent_lock(parent: Path) -> Iterator[None]:
-    """Lock the parent folder, because a new scratch folder exists briefly before its own lock is taken."""
+    """Lock the folder that contains the scratch folders, during the `with` block.
+
+    A new scratch folder exists briefly before it is locked itself. Without this lock, another process could delete it
+    as a killed process's leftover.
+    """
     with (parent / _LOCK).open("a") as file:
         with suppress(OSError):
             lock(file, wait=True)

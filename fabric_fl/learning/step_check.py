@@ -25,14 +25,14 @@ _ROUNDING = 4 * np.finfo(np.float32).eps
 
 
 def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], own: Step, rebuilt: Step) -> None:
-    """Raise ModelError if training with the user's objects and with the task's rebuilt ones gives other weights.
+    """Raise ModelError if the user's model or optimizer trains differently from the one rebuilt from the task.
 
     Args:
-        what: `MODEL` or `OPTIMIZER`, for the message.
+        what: The error message's phrase for what is compared, the constant `MODEL` or `OPTIMIZER`.
         names: The names of the trained weights.
         start: Their values before training.
-        own: Trains with the user's objects.
-        rebuilt: Trains with those that the task describes.
+        own: Function that trains from given weights with the user's objects, and returns the new weights.
+        rebuilt: The same function for the objects that were rebuilt from the task's settings.
 
     Raises:
         ModelError: Some weights differ, and the message names them (FL-MODEL-OPTION).

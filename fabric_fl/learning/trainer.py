@@ -34,26 +34,26 @@ _LEAST_RATE = Decimal("1e-20")
 
 @dataclass(frozen=True)
 class TrainingTask:
-    """What a trainer needs to know about a task.
+    """The settings of a task that a trainer needs: model architecture, loss, optimizer and so on.
 
     Attributes:
         kind: The kind of model, such as `keras` or `numpy-mlp`.
         architecture: The model's architecture, as JSON text.
-        learning_rate: Decimal text, as on the ledger.
-        max_examples: The most examples that an update may claim.
+        learning_rate: The learning rate as decimal text, as on the ledger.
+        max_examples: The largest number of training examples that an organisation may report with an update.
         metrics: What to measure besides loss and accuracy, by the names in `metrics.py`.
         data: The table's schema, as `DataSpec` writes it.
         privacy: Settings of differential privacy (DP-SGD); None for training without noise.
         organisations: Number of trainers; None if it is not known.
         id: ID of the task; empty if the task is not on a ledger.
         settings: The optimizer's other settings that the task gives, such as `("momentum", "0.5")`.
-        algorithm: `fedprox`, `scaffold` or None. Only a trainer with `corrects_drift` takes part if there is one.
+        algorithm: `fedprox`, `scaffold` or None. The first two need a trainer whose attribute `corrects_drift` is true.
         mu: With `fedprox`, each gradient gets `mu * (weights - the round's weights)` added.
         decay: Factor by which the learning rate falls after every `decay_every` models, as decimal text; or None.
         decay_every: See `decay`.
         round: In `train`, the number of the model that is being trained, from 1. `learning_rate` is this round's.
-        correction: In `train` with `scaffold`, what is subtracted from each gradient, by the model's names.
-        is_alone: In `train`, whether the model is the organisation's own, as for a comparison, and not the task's.
+        correction: During `train` with `scaffold`, the tensors to subtract from the gradients, by the weights' names.
+        is_alone: During `train`, whether a local model is being trained for comparison, instead of the federated model.
     """
 
     kind: str
@@ -79,7 +79,10 @@ class TrainingTask:
     is_alone: bool = field(default=False, compare=False)
 
     def for_round(self, number: int, correction: Tensors | None = None) -> Self:
-        """Return the task for training its `number`-th model. Every organisation computes the same learning rate."""
+        """Return these settings for the round that trains model `number`, with its decayed learning rate.
+
+        The rate is computed in decimal arithmetic, so that all organisations get the same. `correction` is SCAFFOLD's.
+        """
         rate = self.learning_rate
         if self.decay is not None and (times := (number - 1) // self.decay_every):
             factor = _DIGITS.power(Decimal(self.decay), times)
@@ -211,9 +214,10 @@ class OptionalMethods(Protocol):
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
         """Return a version number for the organisation's table, which rises only when enough patients have changed.
 
-        The check against differencing attacks uses it to tell new data from a nearly unchanged table. It rises by one
-        when enough patients, usually ten, are new or changed. `tables` has the version numbers that the organisation
-        gave in other tasks, by task ID. If a trainer lacks this optional method, the version number is 1.
+        The check against differencing attacks uses the number to distinguish new data from a nearly unchanged table.
+        The number rises by one when enough patients, usually ten, are new or changed. `tables` has the version numbers
+        with which the organisation joined other tasks, by task ID. If a trainer lacks this optional method, the version
+        number is 1.
         """
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
@@ -254,10 +258,10 @@ class OptionalMethods(Protocol):
         """
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
-        """Return how many examples `evaluate` measures on.
+        """Return the number of held-out examples on which `evaluate` measures a model.
 
-        In a plain task, all members see the number beside the metrics. In a masked task, it decides how far metrics are
-        rounded; without this method, ten examples are assumed.
+        In a task without secure aggregation, all members see this number beside the metrics. With secure aggregation,
+        it decides how coarsely metrics are rounded; if a trainer lacks this optional method, ten examples are assumed.
         """
 
     def together(self, name: str) -> AbstractContextManager[bool]:
@@ -303,7 +307,7 @@ class CountingTrainer(Protocol):
 
 @dataclass(frozen=True)
 class Abilities:
-    """The optional members of one trainer, as `OptionalMethods` describes them. One that it lacks is None."""
+    """A trainer's optional methods and attributes, with None for each that it lacks; see `OptionalMethods`."""
 
     table: OwnTable | None
     adds_noise: bool | None

@@ -89,7 +89,7 @@ def require_count(count: Any, prefix: str) -> int:
 
 
 class Metrics(dict[str, float]):
-    """What a trainer measured. If `loss` is missing, the error names the method that should return it."""
+    """A dict of evaluation metrics by name. A missing key raises a TrainerError that names the trainer's method."""
 
     def __init__(self, metrics: Mapping[str, float], method: str) -> None:
         super().__init__(metrics)

@@ -51,11 +51,11 @@ Measured = tuple[list[float], list[float]]
 
 
 class Origin(NamedTuple):
-    """A member's first update for a model.
+    """A member's first attempt at a round's update, on which its novelty is judged if the round had to be repeated.
 
     Attributes:
-        row: The update's index among all updates.
-        known: The number of earlier updates, which follow this round's in the matrix, that its sender could have read.
+        row: The index of that first update in the matrix of all updates.
+        known: How many earlier updates the member could have read by then. In the matrix, they follow this round's.
     """
 
     row: int
@@ -135,17 +135,21 @@ def gains(
 
 
 class Movements:
-    """The clipped updates d_i and their new parts new_i, as coefficients of the updates and, last, of the model.
+    """Estimate how much each of a round's clipped updates, and its novel part, reduces the held-out loss.
+
+    The novel part is what remains after projecting out earlier updates. The clipped updates d_i and their novel parts
+    new_i are stored as coefficients of a linear combination: one for each update, and a last one for the model's
+    weights.
 
     Args:
-        updates: This round's updates, then those of the last committed round and of aborted runs. Each is the initial
+        updates: This round's updates, then those of the last committed round and of aborted rounds. Each is the initial
             minus the final weights.
         count: The number of updates that belong to this round.
         f: Fraction bits of the quantisation.
         base: The model that this round's updates were made from.
-        model_is_known: Whether merely scaling the model counts as not new.
-        origins: The origin of each of this round's updates. By default, each is its member's first update, and all
-            earlier updates are known.
+        model_is_known: Whether the model's weights are projected out too, so that merely scaling them is not novel.
+        origins: For each of this round's updates, its member's first attempt at it, on which novelty is judged. By
+            default, each update is itself the first attempt, and all earlier updates are projected out.
     """
 
     def __init__(

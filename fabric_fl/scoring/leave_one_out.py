@@ -21,12 +21,12 @@ from fabric_fl.aggregation.millionths import encode_metrics, millionths
 
 @dataclass(frozen=True)
 class Scores:
-    """A validator's measurements of a round.
+    """The scores that a validator gives a round's updates, and the metrics that it measures for the new model.
 
     Attributes:
-        scores: Millionths of loss by participant; positive where its update helped.
+        scores: By participant, how much its update reduced the held-out loss, in millionths; negative if it did harm.
         metrics: The new model's metrics, in millionths.
-        new: Under the rule `merit`, how much of each score was new; else None.
+        new: With the scoring rule `merit`, the part of each score that earlier updates do not explain; else None.
     """
 
     scores: Mapping[str, int]

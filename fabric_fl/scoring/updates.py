@@ -50,7 +50,7 @@ class Updates:
         return cls([(start, matrix[:, start : start + BLOCK]) for start in range(0, matrix.shape[1], BLOCK)])
 
     def products(self) -> Float64:
-        """Return the inner product of each update with each other, `[updates, updates]`."""
+        """Return the Gram matrix of the updates: the inner product of every pair, `[updates, updates]`."""
         with _single_threaded_blas():
             return _sum_arrays_in_float64(q @ q.T for _, q in self._blocks)
 
@@ -141,7 +141,7 @@ def _sum_arrays_in_float64(parts: Iterator[Float32]) -> Float64:
 
 
 class _FileBlocks(Collection[Block]):
-    """Column blocks that are read from the updates' files on every iteration."""
+    """The matrix of updates, one per row, as blocks of columns that are read from the files on every iteration."""
 
     def __init__(self, rows: tuple[Row, ...], size: int, bound: int | None) -> None:
         self._rows = rows

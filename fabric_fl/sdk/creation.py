@@ -32,10 +32,10 @@ class Creator:
 
     Args:
         msp_id: The organisation, which pays the reward budget.
-        ledger: The contract.
-        store: The organisation's own store, from which the others fetch the initial model.
-        reader: Fetches the initial counts.
-        notify: Receives what the creator should know about a new task.
+        ledger: The client of the chaincode.
+        store: The organisation's blob store, from which the others fetch the initial model.
+        reader: Fetches other organisations' blobs, such as the counts of their records that precede a task on tables.
+        notify: Called with each message for the user about a new task.
 
     Attributes:
         modules: A copy of the PyTorch module of each task that was created from one, by the task's ID.

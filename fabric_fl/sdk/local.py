@@ -229,7 +229,11 @@ class LocalNetwork(Mapping[str, Participant]):
         *,
         shown: bool,
     ) -> dict[str, Any]:
-        """Run each organisation's job in a thread, and return the results by name."""
+        """Call each organisation's training function in a separate thread; return the results by organisation name.
+
+        Meanwhile, this thread runs the `on_round` callbacks, and updates the progress bar if `shown`. The first error
+        sets `stop` for all organisations, and is raised.
+        """
         ledger = next(iter(self.values())).ledger
         with TaskBar(shown=shown, once=True) as bar, ThreadPoolExecutor(len(jobs), "organisation") as pool:
             try:
@@ -282,7 +286,10 @@ class LocalNetwork(Mapping[str, Participant]):
 
 
 class _Notices:
-    """A callback that logs each notice once across organisations. Notices about waiting are logged only as INFO."""
+    """A callback that logs each status message only once, even if several organisations report it.
+
+    Messages about waiting are logged as INFO, and all others as WARNING.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -302,7 +309,7 @@ class _Notices:
 
 
 def _raise_first_error(ended: Mapping[str, Future[Any]]) -> None:
-    """Raise the first exception among the organisations' finished jobs, with a note that names the organisation."""
+    """Raise the first exception among the organisations' finished futures, with a note that names the organisation."""
     for name, future in ended.items():
         if (error := future.exception()) is not None:
             error.add_note(f"This happened at {name}. The other organisations were stopped.")

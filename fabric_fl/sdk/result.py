@@ -42,9 +42,9 @@ class Score:
         name: The organisation's registered name.
         msp_id: The organisation's MSP ID.
         contribution: Value of its work so far; 1 is average. None if it was not scored.
-        payment: Tokens that it received, for training and for checking.
-        checking: The part of the payment that was for checking.
-        idle: In how many rounds its updates were `zero`, `copies` or `harmful`. None if the scores show no such round.
+        payment: Tokens that it received, for training and as a validator.
+        checking: The part of the payment that was for its work as a validator.
+        idle: In how many rounds its updates were zero, copies of earlier ones, or harmful; None if in no round.
     """
 
     name: str
@@ -118,7 +118,7 @@ class Scores(PrintableTable, Mapping[str, Score]):
 
 
 class History(PrintableTable, list[dict[str, Any]]):
-    """A dict for each committed round, which `pandas.DataFrame(history)` takes. It prints as a table.
+    """A task's training history: a list with one dict per committed round. It prints as a table.
 
     A row has `model`, `round`, `trainers` and `digest`. Once validators have measured the model, it also has:
 
@@ -157,12 +157,13 @@ class History(PrintableTable, list[dict[str, Any]]):
 
 @dataclass(frozen=True)
 class Result:
-    """What a task has yielded so far. It holds values, so it can be read after the connection is closed.
+    """A task's result so far: its last committed model, the organisations' contributions and payments, and history.
 
-    It can be pickled. A model of your own class is pickled with it, so that class must allow this.
+    It is a snapshot, so it can be read after the connection is closed, and it can be pickled. A model of your own class
+    is pickled with it, so that class must allow this.
 
     Attributes:
-        committed: The last committed model as the ledger names it: for `Participant.evaluate` and `predict`.
+        committed: The last committed model with its number and digest, to pass to `Participant.evaluate` and `predict`.
         scores: Each organisation's contribution and payment.
         history: A row for each committed round.
     """

@@ -86,7 +86,8 @@ class RoundCaller:
         """Load the task's committed model with this number, for the user's `on_round` callback.
 
         Blob stores delete models that are older than the task's `horizon_rounds`. If this model is one of them, raise
-        BlobMissingError and skip the callbacks for all such models, because loading each would wait in vain.
+        BlobMissingError and skip the callbacks for all such models, because each attempt to load a deleted model first
+        waits for it to appear.
         """
         try:
             return self._load(number)
@@ -101,9 +102,10 @@ class RoundCaller:
 
 
 class CallerThread:
-    """Run the `on_round` of jobs in the thread that has started them, while each job waits for its call.
+    """Run `on_round` callbacks in the user's thread, on behalf of the threads in which the organisations train.
 
-    TensorBoard's writers, MLflow's runs and matplotlib belong to the thread that has opened them.
+    A training thread waits until its callback has run. This is needed because TensorBoard's writers, MLflow's runs and
+    matplotlib belong to the thread that has opened them.
     """
 
     def __init__(self) -> None:
@@ -136,7 +138,7 @@ class CallerThread:
         done.set()
 
     def close(self) -> None:
-        """Stop relaying `on_round` calls, so that jobs which wait for one can continue."""
+        """Stop passing `on_round` calls to the user's thread, and release the training threads that wait for them."""
         self._is_closed = True
 
 

@@ -51,6 +51,7 @@ def _stack_columns(columns: Mapping[str, Array], length: int, what: str) -> Arra
 
 
 def _is_data_frame(values: Any) -> bool:
+    """Return whether `values` looks like a pandas or polars DataFrame, without importing either library."""
     return hasattr(values, "columns") and hasattr(values, "dtypes")
 
 
@@ -60,7 +61,7 @@ def _named_columns(frame: Any) -> Iterable[tuple[Any, Any]]:
 
 
 def _as_numeric_column(values: Array) -> Array | None:
-    """Return a column as numbers, None where it holds anything else; what is missing becomes NaN."""
+    """Return a column as a numeric array, with NaN for missing values; None if any other value is not a number."""
     if values.dtype.kind in "fiub":
         return values
     if values.dtype != object:

@@ -28,7 +28,7 @@ class LoadedBatches(NamedTuple):
 
 @dataclass(frozen=True)
 class Examples:
-    """An organisation's examples, finite numbers.
+    """An organisation's features, labels and any sample weights, as arrays that were checked to hold finite numbers.
 
     Attributes:
         x: Features `[n, …]`: an array, or `LazyRows`, which are read when they are asked for.
@@ -115,7 +115,7 @@ class Examples:
         return replace(self, weights=weights if self.weights is None else weights * self.weights)
 
     def require_features(self, shape: tuple[int | None, ...]) -> None:
-        """Refuse features of another shape than the model takes; None stands for any length.
+        """Raise DataError unless each example's features have the model's input `shape`, where None allows any length.
 
         Raises:
             DataError: The shapes differ (FL-DATA-SHAPE).

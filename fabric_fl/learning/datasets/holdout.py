@@ -35,7 +35,7 @@ _EARLIER_WORK = (".holdouts", "*/horizon.json", "*/masking.json", "*/*/update.js
 
 
 class HoldoutMemory:
-    """Persistent record of which duplicate records were held out, so that they stay held out.
+    """A stored list of the duplicate records that were held out, so that later splits never train on them.
 
     Args:
         private: The organisation's private folder.
@@ -59,8 +59,9 @@ class HoldoutMemory:
     def begin(self) -> None:
         """Store in the private folder, once, whether identical records may be split between training and holdout.
 
-        Call this before the organisation's first task writes files there. `may_divide` would take these files for the
-        work of an earlier release of fabric-fl, which never split identical records.
+        Call this before the organisation's first task writes to that folder. Without a stored answer, `may_divide`
+        takes any task's files there as a sign that an earlier release of fabric-fl, which never split identical
+        records, has used the folder.
         """
         with suppress(OSError):  # The job reports a folder that cannot be written.
             if not self._rule.exists():
@@ -105,8 +106,9 @@ class HoldoutFraction:
     `by_hashes` explains.
 
     Attributes:
-        memory: The organisation's record of held-out duplicates. Without it, equal examples always stay together.
-        has_repetitions: Whether the data split so far had equal examples, for which `memory` matters.
+        memory: The stored list of duplicate examples that earlier splits held out. Without it, equal examples always
+            stay together.
+        has_repetitions: Whether any data split so far contained equal examples. Only then does `memory` matter.
 
     Raises:
         DataError: The fraction is not between 0 and 1.

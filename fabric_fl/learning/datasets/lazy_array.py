@@ -37,6 +37,7 @@ class LazyRows:
 
     @property
     def ndim(self) -> int:
+        """The number of axes, as for a numpy array."""
         return len(self.shape)
 
     def __len__(self) -> int:

@@ -16,7 +16,7 @@ from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes, ma
 
 @dataclass(frozen=True)
 class CohortDifference:
-    """The patients in whom two analyses differ, judged by the columns that both have read.
+    """How the patients of a later analysis differ from an earlier one's, judged by the columns that both have read.
 
     Attributes:
         patients: A patient identifier for each record of the later analysis.
@@ -25,7 +25,7 @@ class CohortDifference:
         differing: Number of patients who are in only one analysis, or have more records in one.
         gone: Number of patients who are missing from the later analysis.
         changed: For each column, a mask of the records whose value has changed.
-        has_patient_numbers: Whether both analyses have patient numbers.
+        has_patient_numbers: Whether the records of both analyses have patient IDs.
         pairs: For each record of the later analysis, its index in the earlier one; -1 if it is not there.
     """
 
@@ -80,7 +80,7 @@ def _match_records(now: RecordHashes, before: RecordHashes, common: Sequence[str
     """Return, for each record of a new analysis, the index of the same record in an earlier analysis; -1 if none.
 
     Records are compared by their hashes in the `common` columns. Identical records are paired first, then those that
-    differ in one column, and then any remaining records with the same patient number.
+    differ in one column, and then any remaining records with the same patient ID.
     """
     pairs = np.full(len(now), -1, np.int64)
     left, right = np.arange(len(now)), np.arange(len(before))
@@ -118,13 +118,13 @@ def random_sort_keys(patients: Hashes, seed: int) -> Hashes:
 
 @dataclass(frozen=True)
 class RecordChoice:
-    """The records that an analysis may use.
+    """The records that an analysis may use without enabling a differencing attack, and why others are excluded.
 
     Attributes:
         taken: Mask of the records to use, `[n]`.
         least: Minimum number of patients in which two different analyses must differ.
-        waiting: How many new patients wait until there are enough.
-        left_out: How many other patients are excluded.
+        waiting: How many new patients are excluded for now, because there are fewer than `least` of them.
+        left_out: How many other patients are excluded, at random, to enlarge the difference from an earlier analysis.
         gone: How many patients an earlier analysis had and this one lacks, if that is why patients are excluded.
         corrected: How many values differ from those of an earlier analysis, if that is why patients are excluded.
         study: The ID of that earlier analysis.

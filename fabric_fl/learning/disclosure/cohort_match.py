@@ -19,7 +19,7 @@ _COLUMNS, _SAMPLE = 10, 1000  # So many columns and records are looked up, so th
 
 
 class Verdict(Enum):
-    """What two tables show about their people."""
+    """The result of comparing two tables to judge whether they hold the same people."""
 
     SAME = "same"
     SAME_NUMBERS = "same numbers"
@@ -30,11 +30,11 @@ class Verdict(Enum):
 
 @dataclass(frozen=True)
 class PatientNumbers:
-    """The patient numbers of a table.
+    """The hashed IDs of the patients, or other subjects, in a table.
 
     Attributes:
-        kind: Whether the numbers identify people, machines or cases; see `data.subject_ids.id_header_rank`.
-        hashes: One hash for each distinct number.
+        kind: Whether the IDs identify people, machines or cases; see `data.subject_ids.id_header_rank`.
+        hashes: One hash for each distinct ID.
     """
 
     kind: int
@@ -88,7 +88,7 @@ def compare_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
 def _chance_of_a_match(hashes: Hashes) -> float:
     """Estimate the probability that an unrelated person's record equals one of these hashed records by chance.
 
-    The estimate is the fraction of these records whose values, and so whose hash, another of them also has.
+    The estimate is the fraction of these records whose hash is not unique among them.
     """
     return float(np.mean(_occurrences(hashes[:: 1 + len(hashes) // _SAMPLE], hashes) > 1))
 
@@ -103,6 +103,6 @@ def _hashes_per_column_subset(
 
 
 def _occurrences(wanted: Hashes, hashes: Hashes) -> npt.NDArray[np.int64]:
-    """Return how often each of the wanted hashes occurs."""
+    """Return, for each hash in `wanted`, how often it occurs in `hashes`."""
     ordered = np.sort(hashes)
     return np.asarray(np.searchsorted(ordered, wanted, "right") - np.searchsorted(ordered, wanted))

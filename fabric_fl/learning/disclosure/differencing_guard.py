@@ -102,15 +102,16 @@ class DifferencingGuard(AnalysisHistory):
         Args:
             study: A text that identifies the analysis.
             task: The task's ID.
-            read: Hashes of the chosen records.
+            read: Hashes of the records that the analysis will use, as the method `choose` selected them.
             least: Minimum number of patients in which two analyses must differ, from the analysis's schema.
-            table: A copy to keep, with which the analysis continues if the organisation's table changes.
+            table: A copy of the table to store, so that the analysis can continue if the organisation's table changes.
             compare: Whether to check the records against earlier analyses again. False if they were chosen while this
                 lock was held, or if their statistics were sent already.
             flow: The organisation's exact counts of analysed and excluded people, which must be the same in all rounds.
 
         Returns:
-            False if another analysis has begun since `choose`, so that the records have to be chosen again.
+            False if nothing was added, because another analysis has begun meanwhile and the records must be selected
+            again.
         """
         if self._file(study) is None:
             if compare and not self.choose(study, read, least).taken.all():
@@ -135,7 +136,7 @@ class DifferencingGuard(AnalysisHistory):
 
         Args:
             study: A text that identifies the analysis.
-            read: Hashes of the chosen records.
+            read: Hashes of the records that the analysis uses.
             least: Minimum number of patients in which two analyses must differ, from the analysis's schema.
             tables: The version number with which this organisation joined each task, by task ID. A missing task counts
                 as 1.

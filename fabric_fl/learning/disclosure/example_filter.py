@@ -29,7 +29,7 @@ Parts = Iterable[tuple[Array, Array]]
 
 
 class FilterableExamples(Protocol):
-    """An organisation's examples, as trainers hold them."""
+    """The interface of a trainer's examples that lets them be hashed, and filtered against differencing attacks."""
 
     def parts(self) -> Parts:
         """Yield the features and labels of all examples in order, in chunks."""
@@ -67,7 +67,11 @@ class ExampleFilter:
         return select is not None and bool(select(self._allowed_examples_mask))
 
     def begin(self) -> None:
-        """Add the chosen examples' hashes to the history of analyses, before the task's first update is sent."""
+        """Record the hashes of the task's training examples, so that later tasks can be compared with this one.
+
+        They are added to the organisation's history of analyses. Call this after `choose` has selected the examples,
+        and before the task's first update is sent.
+        """
         if self._read is None:
             return
         with self._studies.locked():

@@ -32,15 +32,15 @@ _MAX_CACHED_FILE_BYTES = 1 << 26
 
 @dataclass(frozen=True)
 class PastAnalysis:
-    """An analysis that has begun.
+    """The stored record of an analysis in which the organisation took part, kept to prevent differencing attacks.
 
     Attributes:
-        task: Its task's ID.
-        least: The minimum count (`least`) of its schema.
+        task: The ID of the analysis's task.
+        least: The minimum group size in its schema, the fewest people that a statistic may describe.
         read: Hashes of the records that it has read.
-        population: The population in its plan, if it names one.
-        numbers: The patient numbers of its table, if that has any and the plan names a population.
-        flow: How many of the table's people it has excluded, and why, if it counts that.
+        population: The named group of patients that the analysis was declared to be about, if any.
+        numbers: The hashed patient IDs of its table, if the table has IDs and `population` is set.
+        flow: How many of the table's people were analysed and excluded, and why; None if that was not counted.
     """
 
     task: str
@@ -137,7 +137,7 @@ class AnalysisHistory:
         differencing attacks.
 
         Args:
-            patient: The integer hash of the patient number, as `Table.groups` holds it.
+            patient: The patient's ID, hashed to an integer as in `Table.groups`.
             is_running: Returns whether the task with this ID has not ended.
 
         Returns:
@@ -174,7 +174,10 @@ class AnalysisHistory:
         return tasks
 
     def forget_all_copies(self) -> None:
-        """Delete the stored copies of all analyses' input tables, when the organisation has left. The hashes stay."""
+        """Delete the stored copies of all analyses' input tables, but keep the hashes of their records.
+
+        This is called when the organisation has withdrawn from training for good.
+        """
         if self._folder.exists():
             with self.locked():
                 for copy in self._folder.glob(f"*{_COPY}"):

@@ -41,7 +41,7 @@ Answers = Mapping[str, Mapping[str, Any]]
 
 
 class SamePatientsError(DataError):
-    """The data manager has not said whether a table holds patients of other populations."""
+    """The data manager has not yet answered whether a table's patients were also in earlier analyses."""
 
     code = "FL-DATA-POPULATION"
 
@@ -58,14 +58,14 @@ class SamePatientsError(DataError):
 
 @dataclass(frozen=True)
 class Patients:
-    """The people of a new analysis, as far as they decide with which earlier ones it is compared.
+    """What is known about a new analysis's patients, to decide which earlier analyses may cover the same people.
 
     Attributes:
-        population: The population in its plan, if it names one.
-        outcome: The heading of its outcome's column.
-        numbers: The patient numbers of its table, if that has any and the plan names a population.
-        answers: What the data manager has said about other populations.
-        questions: What the data manager has not answered yet.
+        population: The named group of patients that the analysis is declared to be about, if any.
+        outcome: The header of the analysis's outcome column.
+        numbers: The hashed patient IDs of its table, if the table has IDs and `population` is set.
+        answers: The data manager's answers on whether other populations overlap with this one, by their IDs.
+        questions: The questions about such overlap that the data manager has not answered yet.
     """
 
     population: Population | None = None
@@ -135,8 +135,8 @@ class Patients:
     def shares_properties(self, read: RecordHashes, earlier: PastAnalysis) -> bool:
         """Return whether a new and an earlier analysis read enough of the same data for their records to be compared.
 
-        They do if both analyses have patient numbers, or share a column. A single shared column does not count if
-        it has few distinct values (such as `sex`), is not the outcome, and both analyses also read other columns.
+        They do if both analyses have patient IDs, or share a column. A single shared column does not count if it has
+        few distinct values (such as `sex`), is not the outcome, and both analyses also read other columns.
         """
         if read.has_patient_numbers and earlier.read.has_patient_numbers:
             return True
@@ -158,8 +158,8 @@ class Patients:
     def verdict(self, read: RecordHashes, earlier: PastAnalysis) -> Verdict:
         """Judge from hashed patient IDs and column values whether a new and an earlier analysis cover the same people.
 
-        The columns' verdict counts if they give one, and otherwise that of the patient numbers. But if the patient
-        numbers match, the verdict is never that the people are different.
+        The verdict from the columns is used unless it is `UNKNOWN`; then the verdict from the IDs is. But if the IDs
+        match, the result is never that the people are different.
         """
         numbers = compare_numbers(
             self.numbers or _patient_numbers_in(read), earlier.numbers or _patient_numbers_in(earlier.read)
@@ -217,13 +217,14 @@ def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> P
 
 @dataclass(frozen=True)
 class Proposal:
-    """What an analyst is asked about the patients of a new question.
+    """A prompt that asks an analyst whether a table's patients were analysed before, with a suggested answer.
 
     Attributes:
-        question: The question to ask. Its choices are the IDs of the earlier populations, and `NEW`.
-        population: The suggested population; None if there is no suggestion. "No" is never proposed, because "Yes"
-            protects more.
-        reason: What the earlier tables show, in sentences; "" if nothing.
+        question: The prompt. Its choices are the IDs of earlier analyses' patient populations, and `NEW` for new
+            patients.
+        population: The suggested population; None if there is no suggestion. `NEW` is never suggested, because assuming
+            an overlap protects patients better.
+        reason: Sentences on what a comparison with the earlier analyses' tables showed; "" if it showed nothing.
     """
 
     question: Question
@@ -295,7 +296,7 @@ def _hash_all_records(table: OwnTable, schema: Schema, history: AnalysisHistory)
 
 
 def _hashed_patient_numbers(table: OwnTable, schema: Schema, history: AnalysisHistory) -> PatientNumbers | None:
-    """Return keyed hashes of a table's patient numbers; None if it has no such column."""
+    """Return keyed hashes of a table's patient IDs; None if the table has no column of IDs."""
     try:
         numbers = table.patient_numbers(schema)
     except TableError as error:
@@ -304,7 +305,7 @@ def _hashed_patient_numbers(table: OwnTable, schema: Schema, history: AnalysisHi
 
 
 def _patient_numbers_in(read: RecordHashes) -> PatientNumbers | None:
-    """Return the distinct hashed patient numbers among an analysis's records; None if they have none."""
+    """Return the distinct hashed patient IDs among an analysis's records; None if they have no IDs."""
     return PatientNumbers(0, np.unique(read.people[read.people != 0])) if read.has_patient_numbers else None
 
 

@@ -53,7 +53,7 @@ class RecordHasher:
     def patients(self, fingerprints: Integers) -> Hashes:
         """Return a keyed hash of each record's patient identifier; 0 for a record without one.
 
-        `fingerprints` are the patient numbers, already hashed to integers, as `Table.groups` holds them.
+        `fingerprints` are the patient IDs, already hashed to integers, as `Table.groups` holds them.
         """
         known, places = np.unique(fingerprints, return_inverse=True)
         nobody = missing_in(fingerprints)
@@ -77,11 +77,11 @@ def _canonical_value(column: Column, value: int) -> str:
 
 @dataclass(frozen=True)
 class RecordHashes:
-    """What an analysis reads of an organisation's records, as keyed hashes.
+    """Keyed hashes of the values that an analysis reads from an organisation's records, for comparing analyses.
 
     Attributes:
         columns: For each column name, one hash per record.
-        people: Hash of each record's patient number, `[n]`; 0 if it has none. Its values then identify the record.
+        people: Hash of each record's patient ID, `[n]`; 0 for a record without an ID, which its values then identify.
     """
 
     columns: Mapping[str, Hashes]
@@ -89,7 +89,7 @@ class RecordHashes:
 
     @classmethod
     def of_table(cls, hasher: RecordHasher, table: Table, columns: Sequence[str]) -> Self:
-        """Return keyed hashes of each record's values in the named columns of a table, and of its patient number."""
+        """Return keyed hashes of each record's values in the named columns of a table, and of its patient ID."""
         read = {heading(name): hasher.column(table.schema.column(name), table) for name in columns}
         return cls(read, np.zeros(len(table), np.uint64) if table.groups is None else hasher.patients(table.groups))
 
@@ -107,7 +107,7 @@ class RecordHashes:
         return len(self.people)
 
     def take(self, chosen: Mask) -> RecordHashes:
-        """Return the hashes of the chosen records."""
+        """Return a `RecordHashes` of only the records that the boolean mask `chosen` selects."""
         return RecordHashes({name: hashes[chosen] for name, hashes in self.columns.items()}, self.people[chosen])
 
     def combined_hashes(self, columns: Sequence[str]) -> Hashes:
@@ -130,12 +130,12 @@ class RecordHashes:
 
     @cached_property
     def has_patient_numbers(self) -> bool:
-        """Whether any record has a patient number."""
+        """Whether any record has a patient ID."""
         return bool(self.people.any())
 
     @cached_property
     def patients(self) -> Hashes:
-        """A patient identifier for each record. A record without a patient number counts as a separate patient."""
+        """An identifying hash for each record's patient. A record without a patient ID counts as a separate patient."""
         return np.where(self.people != 0, self.people, make_unique(self.combined_hashes(sorted(self.columns))))
 
 

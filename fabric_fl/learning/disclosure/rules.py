@@ -17,9 +17,10 @@ class OwnRules:
     """An organisation's conditions for taking part in analyses, from its participant.json.
 
     Attributes:
-        least: Smallest minimum count (`least`) that it accepts in a schema; None to warn of a small one instead.
+        least: The lowest minimum group size (fewest people that a statistic may describe) that the organisation accepts
+            in a task; None to only warn of a low one.
         alone: Maximum number of its patients with a unique combination of values; None for no limit.
-        copies: Whether the private folder keeps the tables of the last analysis and of running ones.
+        copies: Whether to keep copies of the tables that running analyses and the most recent one have used.
     """
 
     least: int | None = None

@@ -40,6 +40,7 @@ def require_keras_3() -> None:
 
 
 def _installed_keras_version() -> str:
+    """Return the version of the installed `keras` package, without importing it; "" if it is not installed."""
     try:
         return version("keras")
     except PackageNotFoundError:

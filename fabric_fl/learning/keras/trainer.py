@@ -51,8 +51,8 @@ class KerasTrainer(BaseTrainer):
             if the task has a schema, also a table.
         holdout: Held-out data in the same forms as `data` but without weights, or a share of `data` such as 0.2. They
             are used for scoring, never for training.
-        reading: How to read a table: its headers, units and words.
-        class_weight: How much the examples of a class count in training, by its number.
+        reading: Options for reading a table: its column headers, units and category labels.
+        class_weight: Weight of each class in the loss, by class number.
 
     Raises:
         LearningUnavailableError: Keras 3 is not installed.
@@ -165,7 +165,7 @@ class KerasTrainer(BaseTrainer):
         return Clients(data, self._class_weight)
 
     def _to_score_on(self, data: Any) -> Clients:
-        """Wrap the held-out data as local clients, without class weights."""
+        """Wrap the held-out data in `Clients`, this trainer's container of examples, without class weights."""
         return Clients(data)
 
     def _prepare(self, task: TrainingTask, model: ModelBlob) -> Any:

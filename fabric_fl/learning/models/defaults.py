@@ -53,7 +53,9 @@ def describe_table_model(
 
 
 def describe_model_of(schema: Schema, kind: str, hidden: int = 16, seed: int = 0) -> ModelDescription:
-    """Describe a network of `kind`, keras or numpy-mlp, that predicts the schema's target from its columns.
+    """Return the architecture and initial weights of a neural network that predicts a table's target column.
+
+    `kind` is `keras` or `numpy-mlp`. `hidden` is the number of units in the hidden layer, or 0 for no such layer.
 
     Raises:
         ModelError: `hidden` is too small or too large, or there is no such kind.
@@ -89,10 +91,10 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
 
 
 def describe_q_network(policy: Policy, kind: str = NUMPY, hidden: int = 16) -> ModelDescription:
-    """Describe a Q-network, which estimates the value of each action in a state.
+    """Return the architecture and initial weights of a Q-network, which estimates each action's value in a state.
 
     Raises:
-        ModelError: Another kind is asked for, or the policy does not say what a state is.
+        ModelError: `kind` is not `numpy-mlp`, or `policy` does not name the numbers that make up a state.
     """
     if kind != NUMPY:
         raise ModelError(
@@ -114,7 +116,8 @@ def describe_image_model(
 ) -> ModelDescription:
     """Return the architecture and initial weights of a small convolutional Keras network for images.
 
-    `answer`, `classes`, `seed` and the errors are as in `describe_table_model`.
+    `answer` is the type of the target: `yes-no`, `class` or `number`. `classes` is the number of classes, and `seed`
+    determines the initial weights. Raise ModelError if a number is too small or too large, or `answer` is unknown.
     """
     _require_in_range(height=(height, 10), width=(width, 10), channels=(channels, 1))
     network = _Network((height, width, channels), seed)
@@ -126,7 +129,7 @@ def describe_image_model(
 
 
 class _Network:
-    """Layers one after the other, with the shape that each one gives."""
+    """A builder of a Sequential Keras model's architecture and initial weights, layer by layer, without Keras."""
 
     def __init__(self, shape: tuple[int, ...], seed: int) -> None:
         self._shape = shape

@@ -64,12 +64,12 @@ class ModelDescription:
 
 @dataclass(frozen=True)
 class ModelRequest:
-    """A model that a task file asks for without naming its files.
+    """The inputs for building a task's initial model when the task file gives options instead of model files.
 
     Attributes:
-        fields: The fields under `model` besides `kind`. Reading one reports the file and line of a mistake.
-        terms: The schema of all organisations' tables, with the initial counts if there are any; None if the file
-            names no schema.
+        fields: The fields under `model` besides `kind`. Each knows its file and line, for error messages.
+        terms: The schema of all organisations' tables, with any counts of their records that were collected before the
+            task; None if the file names no schema.
         trainers: Number of organisations that train.
         private: Whether the task trains with DP-SGD.
     """

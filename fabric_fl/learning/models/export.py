@@ -121,7 +121,7 @@ def network_of_keras(described: ModelSpec, model: ModelBlob) -> Any:
 
 
 def network_of_mlp(described: ModelSpec, model: ModelBlob) -> Any:
-    """Return a Keras model that is equivalent to a network of `NumpyTrainer`."""
+    """Return a Keras model that is equivalent to a multilayer perceptron trained by `NumpyTrainer`."""
     layers = tensorflow().keras.layers
     weights = model.tensors.arrays()
     activations = {"binary_crossentropy": "sigmoid", "sparse_categorical_crossentropy": "softmax"}

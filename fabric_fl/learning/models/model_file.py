@@ -29,12 +29,12 @@ _TASK, _WEIGHTS = "task.json", "model.safetensors"
 
 @dataclass(frozen=True)
 class SavedModel:
-    """A committed model of a task, which predicts without a network.
+    """A task's committed model that can be saved as one file, and predicts offline, without access to the ledger.
 
     Attributes:
         task: The task's record.
         number: How many models of the task were committed up to this one.
-        weights: Its tensors.
+        weights: The model's weights.
     """
 
     task: Task

@@ -159,7 +159,11 @@ def prediction_reading(
 
 
 def in_input_form(data: Any, table: Table, predictions: Mapping[str, Array]) -> Any:
-    """Return predictions as a DataFrame aligned with the input DataFrame, or else as lists with row numbers."""
+    """Return predictions as a DataFrame with the same rows as `data`, if `data` is a DataFrame; otherwise as a dict.
+
+    The dict has a list for each output, and the row numbers under `row`. `table` is the parsed form of `data`; the
+    warnings from parsing it are logged.
+    """
     for doubt in table.doubts:
         logger.warning("%s", doubt)
     if not hasattr(data, "columns"):
@@ -172,7 +176,7 @@ def in_input_form(data: Any, table: Table, predictions: Mapping[str, Array]) -> 
 
 
 def _required_columns(task: TrainingTask, terms: DataSpec) -> Collection[str]:
-    """Return the columns that a prediction requires."""
+    """Return the names of the columns in which a record must have a value for the task's model to predict."""
     needs = kind_of(task.kind).needs
     return import_object(needs)(task) if needs else terms.needed
 
@@ -193,7 +197,10 @@ def terms_of_records(task: TrainingTask) -> DataSpec:
 
 
 def _schema_for_prediction(task: TrainingTask) -> DataSpec:
-    """Return the task's data specification; raise DataError if it has none, or its model chooses actions."""
+    """Return a task's table schema and preprocessing (`DataSpec`), for making predictions.
+
+    Raise DataError if the task has no schema, or trains a reinforcement learning policy instead of a predictor.
+    """
     terms = terms_of_records(task)
     if terms.policy is not None:
         raise DataError(
@@ -210,7 +217,11 @@ def mlp_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Ta
 
 
 def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return a Keras model's predictions for a table's records: an array for each class name, or the target's name."""
+    """Return a Keras model's predictions for a table's records, as a dict of arrays with one value per record.
+
+    A classifier gives the probabilities of each class, by class name. A regression gives one array, by the target's
+    name.
+    """
     from fabric_fl.learning.tff.model import build_keras_model
 
     answers = np.asarray(build_keras_model(task.architecture, model)(terms.inputs(table)), np.float64)
@@ -218,14 +229,21 @@ def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: 
 
 
 def torch_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return a PyTorch module's predictions for a table's records: an array per class name, or the target's name."""
+    """Return a PyTorch module's predictions for a table's records, as a dict of arrays with one value per record.
+
+    A classifier gives the probabilities of each class, by class name. A regression gives one array, by the target's
+    name.
+    """
     from fabric_fl.learning.torch.model import module_outputs
 
     return _name_outputs(terms, to_probabilities(task.loss, module_outputs(task, model, terms.inputs(table))))
 
 
 def _name_outputs(terms: DataSpec, answers: Array) -> dict[str, Array]:
-    """Name a network's outputs `[n, …]`: probabilities of classes, or the target in the schema's unit."""
+    """Convert a neural network's outputs `[n, …]` to a dict of predictions, each an array `[n]`.
+
+    A classifier gives probabilities by class name. A regression gives the target, by its name and in the schema's unit.
+    """
     target = terms.schema.column(terms.schema.target)
     if isinstance(target, Number):
         center, scale = map(float, terms.scaling[target.name])

@@ -16,13 +16,16 @@ LOSS = "own"
 
 @dataclass(frozen=True)
 class Unsent:
-    """An array that is not sent, and that a client expects in its list of parameters.
+    """The description of a model's array that updates omit, but a Flower-style client expects among its parameters.
+
+    Examples are integer counters and tied weights.
 
     Attributes:
-        place: Its index in that list.
+        place: The array's index in the client's list of parameters.
         dtype: Its type, as numpy names it.
         values: Its initial values, as nested lists; None if the task does not list them.
-        tied_to: Index of the sent weight of which it is another name; None for an array that stays local.
+        tied_to: For a tied weight, the index of the weight in updates that it equals; None for an array that stays
+            local.
     """
 
     place: int
@@ -33,13 +36,15 @@ class Unsent:
 
 @dataclass(frozen=True)
 class Architecture:
-    """The `architecture` of a task that organisations train with their own code. It holds and names no code.
+    """The description of a model that organisations train with their own code, stored as the task's `architecture`.
+
+    It describes only the model's arrays, and neither contains nor names any code.
 
     Attributes:
         frozen: SHA-256 of the frozen weights; empty if there are none.
-        statistics: Indices of the sent weights that are running statistics.
-        doubles: Indices of the sent weights that were float64.
-        unsent: Integer arrays and tied weights.
+        statistics: Indices of the arrays in an update that are running statistics, as in BatchNorm.
+        doubles: Indices of the arrays in an update that are float64 in the creator's model.
+        unsent: The arrays that updates omit: integer arrays and tied weights.
     """
 
     frozen: str = ""

@@ -20,10 +20,12 @@ _STATISTICS = ("running_mean", "running_var", "moving_mean", "moving_variance", 
 
 
 class ArrayWeights(Weights):
-    """Arrays in containers. `load` builds new containers, so the caller's own are never changed.
+    """Read and replace the weights of a user's model that consists of nested lists, tuples and dicts of arrays.
+
+    `load` builds new lists, tuples and dicts, so the user's are never changed.
 
     Raises:
-        ModelError: A container holds something other than numbers.
+        ModelError: The model holds something other than numbers.
     """
 
     def __init__(self, model: Any) -> None:

@@ -27,9 +27,10 @@ _OWN_ARRAYS = "Create the task from the arrays that the client exchanges: fl.wei
 
 
 class ClientTrainer(OwnCodeTrainer):
-    """Train with `client.fit(parameters, config)`, and measure with `client.evaluate(parameters, config)`.
+    """A trainer that calls a Flower-style client's `fit(parameters, config)` and `evaluate(parameters, config)`.
 
-    This trainer has no method `num_examples`, so in a masked task the first `fit` runs before joining.
+    Only `fit` reports the number of training examples. A task with secure aggregation needs that number before the
+    first round, so there `fit` first runs before the organisation joins.
 
     Raises:
         OptionError: The client has no method `fit`.

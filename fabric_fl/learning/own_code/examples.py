@@ -189,6 +189,7 @@ def _holds_columns(data: Any, count: int) -> bool:
 
 
 def _is_tuple_or_mapping(data: Any) -> bool:
+    """Return whether `data` is a tuple or a mapping, such as a dict."""
     return isinstance(data, tuple | Mapping)
 
 
@@ -198,6 +199,7 @@ def _is_scalar(data: Any) -> bool:
 
 
 def _is_torch_data_loader(data: Any) -> bool:
+    """Return whether `data` is a PyTorch `DataLoader`, without importing PyTorch."""
     return is_from(data, "torch") and hasattr(data, "batch_sampler")
 
 

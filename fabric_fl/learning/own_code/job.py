@@ -15,7 +15,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class Job:
-    """One round of an organisation's training.
+    """The `job` argument of a user's `fit(model, job)`: the settings and data for one round of local training.
 
     Attributes:
         learning_rate: The learning rate for this round, after any decay.
@@ -23,9 +23,10 @@ class Job:
         seed: A random seed that makes this round's training repeatable.
         device: The device of a PyTorch module; None for other models.
         settings: The optimizer's other settings by their names in the task, such as `momentum`.
-        round: Number of the model that is being trained, from 1. A schedule that follows from it survives a restart.
+        round: Number of the model that is being trained, from 1. Compute a learning rate schedule from it, so that the
+            schedule survives a restart.
         penalty: Returns the term that FedProx or SCAFFOLD adds to each step's loss; 0 if the task has neither.
-        data: The organisation's training data, without a share that is held out.
+        data: The organisation's training data, without any held-out examples.
         organisation: The organisation's registered name.
         log: Records training metrics, as in `job.log(train_loss=0.3)`. They stay in the organisation.
     """

@@ -22,7 +22,9 @@ PACKAGES = ("keras", "tf_keras")
 
 
 class KerasWeights(Weights):
-    """A Keras model. Its trainable weights are sent, and the other weights of trainable layers as statistics.
+    """Read and replace the weights of a user's Keras model.
+
+    Updates contain the trainable weights, and the running statistics (non-trainable weights) of trainable layers.
 
     Raises:
         ModelError: The model is not built.

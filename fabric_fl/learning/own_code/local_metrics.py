@@ -14,12 +14,12 @@ from hlf.osutil.atomic_write import PRIVATE
 
 
 class LocalMetrics:
-    """A file in the private folder, with a line of JSON for each entry.
+    """The log of a task's training and evaluation metrics that stay in the organisation, as a JSON Lines file.
 
     Args:
         private: The organisation's private folder.
         task: ID of the task.
-        show: Is given the newest value of each training metric, whenever one is logged.
+        show: Called with the newest value of each training metric, whenever a metric is logged.
     """
 
     def __init__(self, private: Path, task: str, show: Callable[[Mapping[str, float]], None] = lambda _: None) -> None:

@@ -103,7 +103,7 @@ def copy_of(model: Any) -> Any:
 
 
 def values_of(model: ModelBlob) -> list[Array]:
-    """Return a model's arrays. A variance that rounding has made negative becomes 0."""
+    """Return a model's weight arrays, with any running variance that rounding has made negative set to 0."""
     return [
         np.maximum(array, np.float32(0)) if name.endswith(("running_var", "moving_variance")) else array
         for name, array in model.tensors.items()

@@ -12,12 +12,12 @@ from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 
 @dataclass(frozen=True)
 class Site:
-    """An organisation in one task.
+    """What a trainer that calls user-written code needs from its organisation in one task: name and local storage.
 
     Attributes:
         name: The organisation's registered name.
-        metrics: Where it keeps the metrics that it does not send.
-        holdouts: The record of which duplicates the organisation has held out.
+        metrics: The local log of the metrics that are not sent to the ledger.
+        holdouts: The stored list of duplicate records that the organisation has held out, so that they stay held out.
     """
 
     name: str
@@ -26,7 +26,7 @@ class Site:
 
     @contextmanager
     def calling(self, function: str) -> Iterator[None]:
-        """Add a note to any exception from this block that names the function and the organisation."""
+        """Add a note to any exception in the `with` block, naming the user's `function` and the organisation."""
         try:
             yield
         except Exception as error:

@@ -18,7 +18,9 @@ from fabric_fl.learning.trainer import TrainingTask
 
 
 class TorchWeights(Weights):
-    """A module's state dict. Parameters that require gradients are sent, and the buffers of layers that learn.
+    """Read and replace the weights of a user's PyTorch module.
+
+    Updates contain the parameters that require gradients, and the floating-point buffers of layers that are trained.
 
     Raises:
         ModelError: The model is not a `torch.nn.Module`, or has lazy layers.
@@ -80,6 +82,7 @@ class TorchWeights(Weights):
 
 
 def _copy_array_into_tensor(tensor: Any, array: Array) -> None:
+    """Overwrite a PyTorch tensor in place with a numpy array's values, without recording gradients."""
     with pytorch().no_grad():
         tensor.copy_(pytorch().from_numpy(np.array(array)))
 

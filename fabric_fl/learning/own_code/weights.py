@@ -24,7 +24,7 @@ Fit = Callable[[Any, Job], object]
 
 
 class Role(Enum):
-    """What a task does with one of a model's arrays."""
+    """How one of a model's arrays is treated in training, and so whether it is sent in updates."""
 
     TRAINED = auto()
     STATISTIC = auto()  # It changes without a gradient, and is averaged like a weight.
@@ -34,7 +34,7 @@ class Role(Enum):
 
 
 class Part(NamedTuple):
-    """One of a model's arrays, as its library holds it."""
+    """One array of a user's model: its name, its value as the library's own tensor, and its role in training."""
 
     name: str
     value: Any
@@ -47,14 +47,14 @@ class Part(NamedTuple):
 
 
 class Weights(ABC):
-    """A model and its arrays.
+    """Base class for reading, replacing and training the weights of a user's model, whatever its library.
 
     Attributes:
-        model: The organisation's object.
-        parts: All its arrays, in the library's order.
-        sent: The arrays that are averaged, in the task's order once `arrange` was called.
+        model: The user's model object.
+        parts: All of the model's arrays, in the library's order.
+        sent: The arrays that updates contain, in the task's order once `arrange` was called.
         device: The device of a PyTorch module.
-        has_penalty: Whether `job.penalty()` can be offered.
+        has_penalty: Whether FedProx's or SCAFFOLD's loss term, `job.penalty()`, is available for this library.
     """
 
     device: Any = None
@@ -74,7 +74,10 @@ class Weights(ABC):
 
     @abstractmethod
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
-        """Call the user's `fit`, and return the trained values of the weights that are sent. Shapes are unchecked."""
+        """Call the user's `fit`, and return the new values of the weights that updates contain.
+
+        Their shapes are not checked.
+        """
 
     def require_algorithm(self, examples: int) -> None:  # noqa: B027 - Without a penalty, there is no algorithm.
         """Raise an error if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD.

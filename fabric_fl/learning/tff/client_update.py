@@ -47,7 +47,7 @@ class Batches(NamedTuple):
 
 
 class Reader:
-    """Give the training loop its batches where the examples are too many for the memory.
+    """Feed batches to the TensorFlow training loop from examples that do not fit into memory.
 
     Args:
         spec: Tensor specs of the data, from `Interface.spec`.
@@ -59,7 +59,7 @@ class Reader:
         self.error: Exception | None = None
 
     def batch(self, chosen: Any) -> tuple[Any, ...]:
-        """Return graph tensors that read the examples at the indices `chosen` from the streamed data."""
+        """Return symbolic tensors that load the examples at the indices `chosen` from `source` when the graph runs."""
         tf = tensorflow()
         parts = tf.numpy_function(self._read_examples, [chosen], [part.dtype for part in self._spec])
         for part, spec in zip(parts, self._spec, strict=True):
@@ -84,9 +84,9 @@ class ClientUpdate:
     Args:
         keras_model: The model, whose variables the loop changes.
         task: The task, with its loss and optimizer.
-        like_tff: The model's input spec, to get the same bits as TFF's client work. The model then runs in separate
-            functions, which TensorFlow optimises differently from a single graph. None is faster, and lets plain SGD
-            update the weights in place; see `descend`.
+        like_tff: The model's input spec, if the results must be bit-identical to TensorFlow Federated's own client
+            training. The model then runs in separate functions, which TensorFlow optimises differently from a single
+            graph. None is faster, and lets plain SGD update the weights in place; see `descend`.
     """
 
     def __init__(self, keras_model: Any, task: TrainingTask, like_tff: Any = None) -> None:
@@ -209,9 +209,10 @@ class ClientUpdate:
 def descend(variables: Sequence[Any], gradients: Sequence[Any], learning_rate: Any) -> None:
     """Subtract `learning_rate * gradient` from each variable, as TFF's SGD does, in one pass over the memory.
 
-    The result has the same bits as two separate operations if TensorFlow's build has no fused multiply-add. That holds
-    for the imported build, but not for TFF's executor. Training a large model is mostly memory traffic, and a variable
-    that is still being read would be copied before it is changed, so the update waits for all gradients.
+    The result has the same bits as a separate multiplication and subtraction, unless TensorFlow was compiled to fuse
+    the two. The TensorFlow in this process was not, but the one in TFF's executor process was. The subtraction waits
+    for all gradients, because a variable that is still being read would be copied first, and training a large model is
+    mostly memory traffic.
     """
     tf = tensorflow()
     known = [None if gradient is None else tf.convert_to_tensor(gradient) for gradient in gradients]

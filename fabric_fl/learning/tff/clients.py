@@ -66,7 +66,10 @@ class Clients:
         return chain.from_iterable(self._read[name].parts() for name in self._names)
 
     def only(self, chosen: np.ndarray[Any, np.dtype[np.bool_]]) -> Clients:
-        """Return the examples that a boolean mask selects, as new `Clients` without those left with no example."""
+        """Return new `Clients` with only the examples that a boolean mask selects.
+
+        The mask covers all examples, one local client after another. A client with no selected example is dropped.
+        """
         if any(dataset.can_vary for dataset in self._datasets.values()):
             logger.warning("some records are excluded from this task, so the dataset is read only once")
         ends = np.cumsum([len(self._read[name]) for name in self._names])[:-1]

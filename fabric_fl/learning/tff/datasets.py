@@ -103,9 +103,9 @@ class Dataset:
             ) from error
 
     def _layout(self, rank: int) -> tuple[list[Any], bool]:
-        """Return where a data set's elements hold features, labels and any weights, and whether elements are batches.
+        """Return the keys of features, labels and any weights in a data set's elements, and whether those are batches.
 
-        The first result lists dict keys or tuple indices. `rank` is the number of axes of one example's features.
+        The keys are dict keys or tuple indices. `rank` is the number of axes of one example's features.
         """
         spec = self._spec
         if isinstance(spec, Mapping):

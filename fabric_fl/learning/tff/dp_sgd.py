@@ -263,7 +263,10 @@ def _kernel_inputs(layer: Any, inputs: Any) -> Any:
 
 
 def _by_position(values: Any) -> Any:
-    """Reshape each record's values to one row per position, float64 `[n, positions, width]`."""
+    """Reshape a layer's values `[n, …, width]` to float64 `[n, positions, width]`, flattening the middle axes.
+
+    The positions are, for example, the pixels of an image or the steps of a sequence.
+    """
     tf = tensorflow()
     places = math.prod(values.shape[1:-1]) if None not in values.shape[1:-1] else -1
     return tf.cast(tf.reshape(values, (tf.shape(values)[0], places, values.shape[-1])), tf.float64)

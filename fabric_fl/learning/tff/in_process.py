@@ -29,14 +29,17 @@ from fabric_fl.learning.trainer import TrainingTask
 
 
 class Client(NamedTuple):
-    """One local client's data, as `ClientUpdate.forward` takes them, and its batches in this round."""
+    """One local client's input to a round of training: its data, and the example indices of each batch.
+
+    `data` has the features, labels and any sample weights, or a `Streamed` that loads them batch by batch.
+    """
 
     data: tuple[Any, ...] | Streamed
     batches: Sequence[np.ndarray[Any, np.dtype[np.int64]]]
 
 
 class ClientRunner(Protocol):
-    """Train clients, each from the same weights."""
+    """The interface for training a Keras model on each of an organisation's local clients, from the same weights."""
 
     def compile(self) -> None:
         """Trace or compile the training loop now, so that the first round need not wait for it."""
@@ -195,7 +198,7 @@ class InProcess:
             tf.raw_ops.AssignVariableOp(resource=variable.handle, value=tf.constant(array))
 
     def _forward_batch(self, x: Any, y: Any) -> tuple[Any, ...]:
-        """Return loss and predictions, and the predictions' mask if they have one."""
+        """Evaluate the Keras model on a batch; return (loss, predictions), plus the padding mask if there is one."""
         loss, predictions = self._update.forward((x, y), training=False)
         mask = mask_of(predictions)
         return (loss, predictions) if mask is None else (loss, predictions, mask)

@@ -95,7 +95,7 @@ class Interface:
 
 
 class Streamed:
-    """Examples of which a batch is brought into the model's form when it is needed.
+    """Examples that are loaded, and converted to the model's types and shapes, only one batch at a time.
 
     Args:
         examples: The examples, which may be larger than memory.
@@ -130,7 +130,7 @@ class Streamed:
 
 
 class StreamedFeatures:
-    """A sliceable view of the features of streamed examples."""
+    """An array-like view of the features of examples on disk, which loads only the slices that are taken from it."""
 
     def __init__(self, streamed: Streamed) -> None:
         self._streamed = streamed

@@ -50,7 +50,7 @@ def postpone(*names: str, running: Running) -> None:
 def _lazy_attribute(package: ModuleType, running: Running, name: str) -> Any:
     """Return an attribute of a lazily imported package; this serves as the package's `__getattr__`.
 
-    A submodule is imported by itself. For any other name, the package's `__init__.py` is run first.
+    A submodule is imported without running the package's `__init__.py`. For any other name, that file is run first.
     """
     own = f"{package.__name__}.{name}"
     if name.startswith("__") and name not in _DUNDERS_THAT_LOAD:

@@ -138,7 +138,11 @@ def _rebuild_from_architecture(architecture: str, model: Any) -> Any:
 
 
 def _in_order_of(built: Any, named: list[tuple[str, Any]]) -> list[tuple[str, Any]]:
-    """Return weights in the order of a rebuilt model, whose layers may be ordered differently from the creator's."""
+    """Reorder the (name, array) pairs `named` to match the weights of the Keras model `built`.
+
+    A model rebuilt from its architecture may order its layers differently from the original. The order is left as it is
+    if the names are not unique or do not match.
+    """
     values, names = dict(named), [_weight_name(variable) for variable in built.weights]
     if len(values) != len(named) or set(names) != set(values):
         return named
@@ -253,7 +257,7 @@ def make_optimizer(name: str, learning_rate: str, settings: Iterable[tuple[str, 
 
 
 def model_fn(architecture: str, loss: str, input_spec: Any) -> Callable[[], Any]:
-    """Return what TFF's builders take: a function that makes a new `tff.learning.models.VariableModel` each time."""
+    """Return a `model_fn` for TensorFlow Federated, which builds a new `VariableModel` from the Keras architecture."""
 
     def build() -> Any:
         return as_tff_model(_keras_model_from_json(architecture), loss, input_spec)

@@ -24,11 +24,11 @@ _ENDING = frozenset({"TakeDataset", "TakeWhileDataset"})
 
 
 class DatasetGraph:
-    """What a dataset's graph shows of it.
+    """Inspect the graph of a `tf.data.Dataset` for randomness and endless repetition, and reseed the data set.
 
     Attributes:
-        can_vary: Whether two readings can differ. This is also true if the graph is not available.
-        is_endless: Whether it repeats without a count and nothing ends it.
+        can_vary: Whether two passes over the data set can differ. This is also true if the graph is not available.
+        is_endless: Whether the data set repeats for ever.
     """
 
     def __init__(self, dataset: Any) -> None:
@@ -77,13 +77,13 @@ def _inner_nodes(graph: Any) -> Iterator[Any]:
 
 
 def _trace_number(name: str) -> int:
-    """Return the number at the end of a function's name, which TensorFlow counts up as it traces."""
+    """Return the serial number with which TensorFlow ends a traced function's name; 0 if the name has none."""
     last = name.rpartition("_")[2]
     return int(last) if last.isdecimal() else 0
 
 
 def _is_random(node: Any) -> bool:
-    """Return whether an operation draws other random numbers each time that the dataset is read."""
+    """Return whether a node in a `tf.data` graph draws different random numbers on each pass over the data set."""
     if node.op in _SEEDS:
         # A shuffle that keeps its order may separate training from test data, so it must stay as it is.
         return "reshuffle_each_iteration" not in node.attr or bool(node.attr["reshuffle_each_iteration"].b)

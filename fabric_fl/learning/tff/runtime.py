@@ -80,10 +80,10 @@ def _keep_logging_unconfigured() -> None:
 
 
 def federated(part: str) -> Any:
-    """Import a part of TensorFlow Federated without the rest.
+    """Import and return one submodule of TensorFlow Federated (TFF), without the cost of importing all of TFF.
 
     Args:
-        part: The part's module path in TFF's sources, such as `learning.optimizers`.
+        part: The submodule's path below `tensorflow_federated.python`, such as `learning.optimizers`.
 
     Raises:
         LearningUnavailableError: The library does not run on this platform, or is not installed.
@@ -98,7 +98,9 @@ def federated(part: str) -> Any:
 
 @cache
 def tensorflow() -> Any:
-    """Import only TensorFlow, which is enough without training. Importing TFF as well takes half as long again.
+    """Import and return TensorFlow without TensorFlow Federated, which is needed only for training.
+
+    Importing both would take about 50% longer.
 
     Raises:
         LearningUnavailableError: The library does not run on this platform, or is not installed.
@@ -203,9 +205,10 @@ def require_platform() -> None:
 
 
 def end_workers() -> None:
-    """Kill the `worker_binary` child processes that TFF's executor started. It starts another when it needs one.
+    """Kill the `worker_binary` child processes that TensorFlow Federated's executor has started.
 
-    Otherwise such a child would outlive this process and hold standard output open.
+    Otherwise they would outlive this process and hold standard output open. The executor starts a new worker when it
+    needs one.
     """
     for pid in _children():
         with suppress(OSError):  # It may exit at the same moment.

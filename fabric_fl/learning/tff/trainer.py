@@ -42,11 +42,11 @@ _Tensors = Mapping[str, tuple[Examples, tuple[Any, ...] | Streamed]]
 
 
 class _TaskModel:
-    """A task's Keras model, whose outputs were checked.
+    """A task's Keras model, built from its architecture and checked to give the same outputs as the creator's.
 
     Attributes:
-        stateless: The architecture for scoring, if the model has state.
-        suits_executor: Whether TFF's executor can train it.
+        stateless: The architecture with `stateful` turned off, for evaluation; None if no recurrent layer is stateful.
+        suits_executor: Whether TensorFlow Federated's executor process can train the model.
         lock: Held while the model's variables are used for scoring.
     """
 
@@ -88,7 +88,7 @@ def _shared_if_possible(task: TrainingTask, model: ModelBlob) -> _TaskModel:
 
 @dataclass(frozen=True)
 class _Prepared:
-    """All that was compiled for a task, and the data as tensors."""
+    """What `TFFTrainer` caches for a task: the Keras model, its evaluator and training runner, and the data."""
 
     model: _TaskModel
     scoring: InProcess
@@ -101,8 +101,8 @@ class _Prepared:
 class TFFTrainer(BaseTrainer):
     """Train and evaluate a Keras model on one organisation's data.
 
-    Several local clients train separately; the organisation's update is their mean weighted by examples, as
-    if each took part itself.
+    The organisation may divide its data among several local clients, such as wards. These train separately, and the
+    organisation's update is the mean of their updates weighted by examples, as if each took part itself.
 
     Args:
         data: A pair (features, labels) of arrays, a `tf.data.Dataset` of such pairs (batched or not), or local
@@ -112,13 +112,13 @@ class TFFTrainer(BaseTrainer):
             DataFrame, or a database cursor after its query. Data in files may be larger than the memory.
         holdout: Held-out data in the same forms as `data` but without weights, or a share of `data` such as 0.2. They
             are used for scoring, never for training.
-        path: `executor` trains in TFF's executor: the same bits as `build_model_delta_client_work`, whatever the
-            optimizer. `in-process` compiles the same loop with the TensorFlow that is imported, which differs from the
-            executor's build in the last bits of `tanh`, `exp` and their like: equal to the quantisation step with sgd,
-            while adaptive optimizers amplify the difference. `in-process` saves about 10 ms a round, and needs no
-            second process.
-        reading: How to read a table: its headers, units and words.
-        class_weight: How much the examples of a class count in training, by its number, as in Keras's `fit`.
+        path: Where to train. `executor` uses the executor process of TensorFlow Federated (TFF), and gives the same
+            bits as TFF's `build_model_delta_client_work` with any optimizer. `in-process` compiles the same loop in
+            this process, which saves about 10 ms a round and needs no second process. Its results differ in the last
+            bits of functions such as `tanh` and `exp`. With sgd, the updates still agree to within one quantisation
+            step, but adaptive optimizers amplify the difference.
+        reading: Options for reading a table: its column headers, units and category labels.
+        class_weight: Weight of each class in the loss, by class number, as in Keras's `fit`.
 
     Raises:
         LearningUnavailableError: TFF does not run on this platform.
@@ -244,7 +244,7 @@ class TFFTrainer(BaseTrainer):
         return Clients(data, self._class_weight)
 
     def _to_score_on(self, data: Any) -> Clients:
-        """Wrap the held-out data as local clients, without class weights."""
+        """Wrap the held-out data in `Clients`, this trainer's container of examples, without class weights."""
         return Clients(data)
 
     def _prepare(self, task: TrainingTask, model: ModelBlob) -> _Prepared:

@@ -14,7 +14,7 @@ _FIELDS = (
 
 
 class Unwrapped(NamedTuple):
-    """A model, and the loss and metrics that came with it."""
+    """A user's model, with the loss and metrics from its TensorFlow Federated wrapper if it had one."""
 
     model: Any
     loss: Any = None

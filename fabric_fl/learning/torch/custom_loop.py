@@ -29,8 +29,8 @@ class Penalty:
     """The loss term for FedProx (the proximal term) or SCAFFOLD (the correction), as `job.penalty()` returns it.
 
     Args:
-        task: The task in this round.
-        parts: The tensors that are sent, in the task's order.
+        task: The task's training settings for this round.
+        parts: The PyTorch module's tensors that updates contain, in the task's order.
     """
 
     def __init__(self, task: TrainingTask, parts: Sequence[Any]) -> None:

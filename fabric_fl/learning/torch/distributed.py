@@ -28,12 +28,12 @@ _meetings: Counter[str] = Counter()
 
 
 def rank() -> int:
-    """Return this process's rank; 0 if it is the only one."""
+    """Return this process's rank among those that `torchrun` started; 0 if it is the only process."""
     return int(os.environ.get("RANK", "0")) if world_size() > 1 else 0
 
 
 def world_size() -> int:
-    """Return how many processes were started together."""
+    """Return the number of processes that `torchrun` started for distributed training; 1 without `torchrun`."""
     return int(os.environ.get("WORLD_SIZE", "1")) if "MASTER_ADDR" in os.environ else 1
 
 

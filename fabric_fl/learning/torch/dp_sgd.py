@@ -89,6 +89,7 @@ def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -
 
 
 def _copy_into_parameters(parameters: list[Any], weights: Weights) -> None:
+    """Overwrite PyTorch parameters in place with one numpy array each, without recording gradients."""
     with pytorch().no_grad():
         for parameter, array in zip(parameters, weights, strict=True):
             parameter.copy_(pytorch().from_numpy(array))

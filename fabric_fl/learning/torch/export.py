@@ -18,7 +18,9 @@ from fl_chaincode.records import Task
 
 
 def save_state(place: Path, task: Task, _number: int, model: ModelBlob, _state: StateBlob | None) -> Path:
-    """Write all parameters and buffers as safetensors, under the names that the factory's own module has.
+    """Write the full state dict of a task's committed PyTorch model as a safetensors file, and return its path.
+
+    LoRA adapters are merged first, so the file loads into the module that the task's factory function builds.
 
     Raises:
         ModelError: The factory is not allowed, or builds a different module from the creator's.
@@ -34,10 +36,11 @@ def save_state(place: Path, task: Task, _number: int, model: ModelBlob, _state: 
 
 
 def save_onnx(place: Path, task: Task, _number: int, model: ModelBlob, _state: StateBlob | None) -> Path:
-    """Write the model as ONNX, for any number of examples at once.
+    """Write a task's committed PyTorch model as an ONNX file that accepts any batch size, and return its path.
 
     Raises:
-        ModelError: As `save_state`; or a layer has no counterpart in ONNX.
+        ModelError: The function that builds the module is not allowed, or builds a different module from the creator's;
+            or a layer has no counterpart in ONNX.
         LearningUnavailableError: A package is not installed.
     """
     require_package("onnxscript", "ONNX", "onnx", "onnxscript")

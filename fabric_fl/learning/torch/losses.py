@@ -51,7 +51,7 @@ def _in_output_shape(outputs: Any, labels: Any) -> Any:
 
 
 def _labels_as_class_indices(outputs: Any, labels: Any) -> Any:
-    """Return labels as the numbers of classes, `[n, …]` for outputs `[n, classes, …]`."""
+    """Validate labels, and return them as integer class indices, `[n, …]` for outputs `[n, classes, …]`."""
     expected = (outputs.shape[0], *outputs.shape[2:])
     if labels.numel() != pytorch().Size(expected).numel():
         message = f"the model chooses classes in the shape {list(expected)}, and labels have {list(labels.shape)}"

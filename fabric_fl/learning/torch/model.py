@@ -39,7 +39,7 @@ _STATISTICS = ("running_mean", "running_var")
 
 
 class TaskModule:
-    """A module of which a task trains a part.
+    """A PyTorch module prepared for a task: with any LoRA adapters, and only the task's chosen parameters trainable.
 
     Args:
         net: The module. It gets the recipe's LoRA adapters if it has none, and parameters that are not trained are
@@ -358,7 +358,10 @@ def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
 
 
 def with_merged_adapters(net: Any) -> Any:
-    """Merge a module's adapters into their layers, so that it can be saved and loaded like the original."""
+    """Merge a PyTorch module's LoRA adapters into their layers, in place, and return the module.
+
+    It can then be saved and loaded like a module that never had adapters.
+    """
     for prefix, layer in list(net.named_modules()):
         if hasattr(layer, "merge") and hasattr(layer, "get_base_layer"):
             layer.merge()
@@ -518,7 +521,12 @@ def _list_items_or_empty(field: Field | None) -> Iterator[Field]:
 
 
 def _trained_names(net: Any, recipe: Recipe) -> Iterator[str]:
-    """Yield the names of the parameters that are trained."""
+    """Yield the names of the PyTorch module's parameters that a task trains.
+
+    These are all LoRA adapters, and the parameters that match the patterns in `recipe.trained`. Without patterns, they
+    are only the adapters, or all floating-point parameters if there are no adapters. Raise ModelError if a pattern
+    matches nothing.
+    """
     names = [name for name, part in net.named_parameters() if part.is_floating_point()]
     adapted = [name for name in names if "lora_" in name]
     others = [] if adapted and not recipe.trained else [name for name in names if name not in adapted]
@@ -546,6 +554,7 @@ def _own_name(name: str) -> str:
 
 
 def _join_dotted_name(prefix: str, name: str) -> str:
+    """Return `prefix.name`, the full name of a submodule's tensor; only `name` if the prefix is empty."""
     return f"{prefix}.{name}" if prefix else name
 
 

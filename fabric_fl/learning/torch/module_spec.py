@@ -46,7 +46,7 @@ _ADAPTERS = (
 
 @dataclass(frozen=True)
 class Recipe:
-    """The architecture of a task's module.
+    """The description of a task's PyTorch module: how each organisation builds it and checks that it is the same.
 
     Attributes:
         factory: `module:name` of the function that builds the module; "" if each organisation provides its own.
@@ -77,10 +77,11 @@ class Recipe:
 
     @classmethod
     def from_text(cls, text: str) -> Self:
-        """Parse the JSON text of a task, which another organisation may have written.
+        """Parse and validate the JSON that describes a task's PyTorch module; another organisation may have written it.
 
         Raises:
-            ModelError: The text is invalid (FL-MODEL-SHAPE), or an argument could be a path or URL (FL-MODEL-UNSAFE).
+            ModelError: The text is invalid (FL-MODEL-SHAPE), or an argument for the function that builds the module
+                could be a path or URL (FL-MODEL-UNSAFE).
         """
         try:
             fields = json.loads(text)
@@ -169,7 +170,7 @@ class Recipe:
 
 
 def versions_of(factory: str) -> dict[str, str]:
-    """Return the version of PyTorch, and of the package that has a factory, by their names."""
+    """Return the installed versions of PyTorch and of the package with the function `factory`, by package name."""
     names = {"torch", *packages_distributions().get(factory.partition(":")[0].partition(".")[0], ())}
     versions = {}
     for name in sorted(names):

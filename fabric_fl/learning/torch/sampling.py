@@ -14,10 +14,10 @@ from fabric_fl.learning.torch.runtime import pytorch
 
 
 class Sampled(NamedTuple):
-    """A loader's examples.
+    """The examples that a PyTorch `DataLoader`'s sampler can draw, and how it draws them.
 
     Attributes:
-        dataset: The examples that it can draw.
+        dataset: The examples that the sampler can draw.
         probabilities: Each one's probability of being drawn; None if an epoch has each example once.
         draws: Number of draws in an epoch; None for the number of examples.
         has_repeats: Whether an unknown sampler repeats examples, which the built-in loop cannot imitate.
@@ -32,8 +32,9 @@ class Sampled(NamedTuple):
 def sampled_examples(loader: Any) -> Sampled:
     """Return the subset of a `DataLoader`'s data that its sampler can draw, so that training can imitate the sampler.
 
-    For a sampler that draws at random with replacement or weights, or only some examples, the result also has each
-    example's probability and the number of draws per epoch.
+    For a `WeightedRandomSampler`, or a `RandomSampler` that does not draw each example exactly once, the result also
+    has each example's probability and the number of draws per epoch. A sampler of an unknown kind is run for one epoch,
+    to find which examples it draws and whether it repeats any.
     """
     data, dataset = pytorch().utils.data, loader.dataset
     is_usual = loader.batch_sampler is None or type(loader.batch_sampler) is data.BatchSampler

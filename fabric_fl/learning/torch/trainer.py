@@ -59,7 +59,8 @@ class TorchTrainer(BaseTrainer):
             never for training.
         model: The organisation's own module, which must be the task's; it is trained in place. Or a function that
             builds it. Without it, the task's factory makes one.
-        allow: Whole names of factories that may be imported, such as `torchvision.models:resnet18`. Nothing else is.
+        allow: Full names of the model-building functions (factories) that a task may import, such as
+            `torchvision.models:resnet18`. No others are imported.
         loss: Called as `loss(net, batch)`, for tasks with the loss `own`; returns the batch's mean loss.
         fit: Called as `fit(net, job)`, with a `Job`; replaces the built-in loop. It trains the module in place, or
             returns a trained copy.
@@ -67,8 +68,8 @@ class TorchTrainer(BaseTrainer):
         autocast: `bfloat16` trains with half the memory, and less exactly.
         accumulate: Number of parts into which each batch is divided, to save memory.
         workers: Number of processes that read the data set.
-        reading: How to read a table: its headers, units and words.
-        class_weight: How much the examples of a class count in training, by its number.
+        reading: Options for reading a table: its column headers, units and category labels.
+        class_weight: Weight of each class in the loss, by class number.
 
     Raises:
         LearningUnavailableError: PyTorch is not installed.
@@ -420,7 +421,10 @@ class TorchTrainer(BaseTrainer):
                 yield *self._forward(task, module, to_device(batch, self._device)), len(numbers) / len(held_out)
 
     def _holdout_loss_and_predictions(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
-        """Return the mean held-out loss, predictions `[n, …, classes]` and labels; both empty with a custom loss."""
+        """Return the mean held-out loss, the predictions `[n, …, classes]` and the labels.
+
+        If the task uses a custom loss, the predictions and labels are empty.
+        """
         total, answers, labels = 0.0, [np.zeros((0, 1), np.float32)], [np.zeros((0, 1), np.float32)]
         with pytorch().no_grad():
             for loss, outputs, given, share in self._over_holdout(task, model):

@@ -19,6 +19,7 @@ import_aliases.install(MOVED)
 
 
 def __getattr__(name: str) -> object:
+    """Import `Outcome` and `dispatch` on first use, so that importing the package does not load the whole contract."""
     if name not in ("Outcome", "dispatch"):
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from fl_chaincode import dispatching

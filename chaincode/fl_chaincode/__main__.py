@@ -27,10 +27,10 @@ Everything is set in the environment:
 
 
 def read_consortium(environ: Mapping[str, str]) -> tuple[str, ...]:
-    """Read the MSP IDs of the consortium's organisations from the environment of the chaincode process.
+    """Return the MSP IDs of the consortium's organisations, from the environment variable FL_CONSORTIUM.
 
     Raises:
-        ConfigError: It is missing, empty, names one twice or something that is not an MSP id.
+        ConfigError: The variable is missing or empty, lists an ID twice, or lists something that is not an MSP ID.
     """
     names = [name.strip() for name in environ.get(CONSORTIUM, "").split(",")]
     if names == [""]:

@@ -48,10 +48,12 @@ def invalid(what: str, form: str) -> FLError:
 class Form(Generic[T]):
     """A decoder of one value, together with the JSON Schema of what it accepts.
 
+    Called with a `Probe` instead of a value, it records that schema in the probe, from which fl:Describe is built.
+
     Args:
         decode: function that returns the decoded value, or raises FLError.
         schema: the JSON Schema of the accepted values.
-        example: a valid value, which is returned while the schema is probed.
+        example: a valid value, which a call with a `Probe` returns.
     """
 
     def __init__(self, decode: Callable[[str, Any], T], schema: Schema, example: T) -> None:
@@ -88,6 +90,7 @@ ledger_key = matching(_KEY, "a key of the ledger, as round/t1/00000001", "x/x")
 
 
 def _decode_integer_or_word(what: str, value: Any) -> str | int:
+    """Return a JSON value if it is an integer or 1 to 100 letters, digits, ``.``, ``_`` and ``-``; else reject it."""
     return value if type(value) is int else _word_text(what, value)
 
 
@@ -105,6 +108,7 @@ def _decode_count(what: str, text: str) -> int:
 
 
 def _decode_positive_number(what: str, text: str) -> int:
+    """Parse an argument as an integer from 1, of at most 8 digits and without sign or leading zero."""
     value = _decode_count(what, text)
     if value == 0:
         raise invalid(what, "a number from 1")
@@ -129,6 +133,8 @@ def elements_in_hex(count: int) -> Form[str]:
 
 
 class _Choice(Form[str]):
+    """A decoder that accepts only the given strings. Given a `Probe`, it returns the string that the probe selects."""
+
     def __init__(self, choices: tuple[str, ...]) -> None:
         listed = ", ".join(choices) if len(choices) <= 10 else f"{len(choices)} words that fl:Describe lists"
 
@@ -226,6 +232,7 @@ class Fields:
         return self.take(field, lambda what, items: _decode_mapping(what, items, key, value))
 
     def _add_field_to_schema(self, probe: Probe, field: str, decode: Callable[[str, Any], T]) -> T:
+        """Add a field to the JSON Schema that `probe` collects, and return the example value that its decoder gives."""
         part = probe.part("properties", field)
         probe.schema["properties"][field] = part.schema
         if field not in self._optional:

@@ -74,6 +74,7 @@ class Caller:
 
 
 def _parse_certificate_attributes(data: bytes) -> dict[str, str]:
+    """Return the attributes, by name, in Fabric CA's certificate extension; raise `ValueError` if it is malformed."""
     try:
         value = json.loads(data)
     except ValueError as error:  # JSONDecodeError and UnicodeDecodeError are ValueErrors, too

@@ -47,9 +47,10 @@ def decode(data: str | bytes) -> Any:
 
 
 def H(domain: str, *fields: str | int | bytes) -> str:  # noqa: N802 (the protocol's own name)
-    """Hash a domain and fields, each preceded by its length as 8 bytes big-endian: 64 lower-case hex digits.
+    """Return the SHA-256 of a domain separation tag and some fields, as 64 lower-case hex digits.
 
-    Integers are hashed as their decimal digits, text as UTF-8. Hashes inside a hash are passed as their hex text.
+    The tag and each field are preceded by their length, as 8 bytes big-endian. Integers are hashed as their decimal
+    digits, text as UTF-8. Hashes inside a hash are passed as their hex text.
     """
     digest = hashlib.sha256()
     for field in (domain, *fields):
@@ -60,25 +61,29 @@ def H(domain: str, *fields: str | int | bytes) -> str:  # noqa: N802 (the protoc
 
 
 def hash_json(domain: str, *fields: str | int, value: Any) -> str:
-    """Return the protocol hash `H` of a domain, some fields and, last, the canonical JSON of a value."""
+    """Return the SHA-256 hash `H` of a domain separation tag, the fields and, last, the canonical JSON of `value`."""
     return H(domain, *fields, encode(value))
 
 
 def _invalid_json_error(reason: str) -> FLError:
+    """Return the FL-JSON-INVALID error, with the reason why a value is not canonical JSON."""
     return FLError("FL-JSON-INVALID", f"this is not canonical JSON: {reason}")
 
 
 def _parse_json_integer(text: str) -> int:
+    """Convert a JSON integer's text to an int; raise `FLError` for ``-0`` or for more than 17 characters."""
     if len(text) > 17 or text == "-0":  # length first: int() of a very long text is slow or an error
         raise _invalid_json_error("an integer beyond 2^53 - 1 or a negative zero")
     return int(text)
 
 
 def _reject_non_integer_number(_text: str) -> NoReturn:
+    """Raise `FLError`; the JSON decoder calls this for a float, NaN or Infinity."""
     raise _invalid_json_error("a number that is not an integer")
 
 
 def _dict_without_duplicate_keys(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
+    """Return a parsed JSON object's (key, value) pairs as a dictionary; raise `FLError` if a key occurs twice."""
     value = dict(pairs)
     if len(value) != len(pairs):
         raise _invalid_json_error("a key that occurs twice in one object")
@@ -116,6 +121,7 @@ def _check_canonical_value(value: Any, depth: int) -> None:
 
 
 def _reject_lone_surrogates(text: str) -> None:
+    """Raise `FLError` if a text contains a surrogate code point, which UTF-8 cannot encode."""
     if text.isascii():  # nearly always, and known without looking at it
         return
     try:

@@ -56,6 +56,7 @@ class Value:
 
     @classmethod
     def _field_from_json(cls, name: str, item: Any) -> Any:
+        """Convert one field's JSON value for this data class: parse a nested `Value`, and turn lists into tuples."""
         if type(item) in _SCALAR_TYPES and name not in cls.NESTED:
             return item
         if item is None and cls.__dataclass_fields__[name].default is None:  # type: ignore[attr-defined]
@@ -104,6 +105,7 @@ class Record(Value):
 
 
 def _dataclass_fields_as_dict(value: Value) -> dict[str, Any]:
+    """Return a data class's field values by name, without converting or copying nested values."""
     return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}  # type: ignore[arg-type]
 
 
@@ -126,4 +128,5 @@ def to_jsonable(value: Any) -> Any:
 
 
 def _lists_to_tuples(value: Any) -> Any:
+    """Convert a list, and the lists nested in it, to tuples; return any other value unchanged."""
     return tuple(_lists_to_tuples(item) for item in value) if isinstance(value, list) else value

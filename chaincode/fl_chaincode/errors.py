@@ -127,10 +127,10 @@ _REFUSAL = re.compile(r"(FL(?:-[A-Z0-9]+)+): (.*)", re.DOTALL)
 
 
 class FLError(Exception):
-    """A rule refused the call; nothing was written.
+    """The contract rejected a call, and nothing was written to the ledger.
 
     Attributes:
-        code: a key of `HELP`.
+        code: the stable error code, such as FL-ROUND-SEALED; a key of `HELP`.
         message: what is wrong with this call, in one sentence.
     """
 

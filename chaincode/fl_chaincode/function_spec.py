@@ -9,12 +9,12 @@ Decoder = Callable[[str, str], Any]
 
 @dataclass(frozen=True)
 class Query:
-    """A function that only reads. Anybody whom the channel lets read may call it.
+    """The declaration of a read-only contract function. Anyone who may read the channel can call it.
 
     Attributes:
-        rule: called with the state and the decoded arguments; returns the answer.
-        arguments: name and decoder of each, in order.
-        caller: whether the answer depends on the caller, whom the rule then gets before the arguments.
+        rule: the implementation, which gets the state and the decoded arguments and returns the response.
+        arguments: the name and decoder of each argument, in order.
+        caller: whether the implementation also gets the `Caller`, after the state.
     """
 
     rule: Callable[..., Any]
@@ -24,19 +24,21 @@ class Query:
 
 @dataclass(frozen=True)
 class Write:
-    """A function that writes.
+    """The declaration of a contract function that writes to the ledger.
 
     Attributes:
-        rule: called with the state, the caller and the decoded arguments; returns the record that it has written.
-        arguments: name and decoder of each, in order.
+        rule: the implementation, which gets the state, the caller and the decoded arguments, and returns the record
+            that it has written.
+        arguments: the name and decoder of each argument, in order.
         role: the role that the caller's certificate must have in its attribute fl.roles; None if any caller may call,
             because only ledger data guards the function.
         active: whether the caller's organisation must be registered and active.
-        owner: whether it must be registered and not suspended: one that has withdrawn still disposes of what it owns.
+        owner: whether the caller's organisation must be registered and not suspended. Unlike `active`, this admits a
+            withdrawn organisation, which may still spend its tokens.
         optional: how many of the last arguments may be left out.
-        configured: whether the rule also gets the operator's list of organisations.
-        prefetch: called with the caller and the decoded arguments; returns keys that the rule reads in any case, so
-            that the peer is asked once.
+        configured: whether the implementation also gets the consortium's members, as this process's operator set them.
+        prefetch: a function that gets the caller and the decoded arguments, and returns the keys that the
+            implementation always reads, so that one request to the peer fetches them all.
     """
 
     rule: Callable[..., Any]

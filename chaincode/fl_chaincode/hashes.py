@@ -76,7 +76,10 @@ def score_commitment(
     metrics: Mapping[str, int],
     new: Mapping[str, int] | None = None,
 ) -> str:
-    """Return the commitment to an organisation's scores and metrics of a round; `new` belongs to the rule ``merit``."""
+    """Return the hash by which a validator commits to its scores and metrics of a round, before it reveals them.
+
+    `new` is given only under the scoring rule ``merit``. It has each update's second score, for novelty.
+    """
     value = {"scores": dict(scores), "metrics": dict(metrics)}
     if new is not None:
         return hash_json("fl/score/v2", task, round_number, organisation, nonce, value=value | {"new": dict(new)})

@@ -28,9 +28,9 @@ class PriceList(Record):
 
 @dataclass(frozen=True)
 class Publication(Record):
-    """``market/publication/<provider>/<request_id>``: a price list as it was published, kept for repetitions.
+    """``market/publication/<provider>/<request_id>``: the receipt of prices:Publish, returned if it is repeated.
 
-    ``{"provider","request_id","version","services":{name:int},"description"}``
+    ``{"provider","request_id","version","services":{name:int},"description"}``: the price list as it was published.
     """
 
     PREFIX = "market/publication"
@@ -45,7 +45,7 @@ class Publication(Record):
 
 @dataclass(frozen=True)
 class Order(Record):
-    """``market/order/<buyer>/<request_id>``: a job order, paid when it is placed.
+    """``market/order/<buyer>/<request_id>``: an order for a compute job, whose price stays in escrow until it ends.
 
     ``{"buyer","request_id","provider","service","version","quantity","amount","job","inputs":[id],"status",
     "ended_by":"confirmation"|"provider"|"vote"|null}``
@@ -69,7 +69,7 @@ class Order(Record):
 
 @dataclass(frozen=True)
 class Offer(Record):
-    """``market/offer/<seller>/<request_id>``: tokens for money; the tokens are locked until the offer ends.
+    """``market/offer/<seller>/<request_id>``: an offer to sell tokens for money; they stay in escrow until it ends.
 
     ``{"seller","request_id","inputs":[id],"amount","price","currency","terms","status","buyer":msp|null,
     "reference":text|null,"cancelled_by":[msp],"ended_by":"seller"|"confirmation"|"agreement"|"vote"|null}``

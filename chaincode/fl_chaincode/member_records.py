@@ -17,7 +17,10 @@ MOTIONS = (ADD, REMOVE, SUSPEND, REINSTATE, CANCEL, *ON_THE_CHANNEL)
 
 @dataclass(frozen=True)
 class Consortium(Record):
-    """``consortium``: ``{"organisations":[msp],"changes"}``."""
+    """``consortium``: the organisations that vote on joint decisions: ``{"organisations":[msp],"changes"}``.
+
+    `changes` counts how often a majority has changed the list since consortium:Init.
+    """
 
     PREFIX = "consortium"
 
@@ -30,18 +33,20 @@ class Consortium(Record):
         return len(self.organisations) // 2 + 1
 
     def changed(self, organisations: Iterable[str]) -> Self:
-        """Return the consortium after a majority has changed its members."""
+        """Return a copy of the record with `organisations` as the members, and with one more change counted."""
         return replace(self, organisations=tuple(sorted(organisations)), changes=self.changes + 1)
 
 
 @dataclass(frozen=True)
 class Motion(Record):
-    """``motion/<request_id>``: what members of the consortium want, carried out once when a majority has voted for it.
+    """``motion/<request_id>``: a proposal to the consortium and its votes; it takes effect once a majority is for it.
 
     ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss","subject","votes":[msp],
-    "carried":bool}``, and ``"against":[msp]`` where somebody has said no. Where the kind is admit or dismiss,
-    `attachment` may say more of the subject, and `signatures` has by MSP id what administrators have signed of the
-    channel's change.
+    "carried":bool}``, and ``"against":[msp]`` if a member opposes it.
+
+    `subject` is an organisation, or for ``cancel`` a task. A motion to admit an organisation to the channel, or to
+    dismiss it, may have two more fields. `attachment` holds details such as the organisation's request to join.
+    `signatures` holds the administrators' signatures on the channel configuration update, by MSP ID.
     """
 
     PREFIX = "motion"
@@ -81,11 +86,12 @@ class Participant(Record):
 
 @dataclass(frozen=True)
 class Declaration(Record):
-    """``declaration/<msp>/<purpose>/<number>``: a commitment to the data that a participant trains on.
+    """``declaration/<msp>/<purpose>/<number>``: an organisation's statement that a data set may be used for a purpose.
 
     ``{"participant","purpose","number","digest","num_examples","last_round":int|null,"revoked":bool}``
 
-    It says that training on this data for this purpose is allowed, in a task's rounds up to the last one.
+    `digest` identifies the data. Training on it is allowed in each task's rounds up to the number `last_round`, or in
+    all rounds if that is null, until the declaration is revoked.
     """
 
     PREFIX = "declaration"
@@ -118,11 +124,12 @@ class Declared(Record):
 
 @dataclass(frozen=True)
 class Budget(Record):
-    """``privacy/<msp>/<purpose>``: an organisation's differential privacy budget for a purpose.
+    """``privacy/<msp>/<purpose>``: an organisation's differential privacy budget for a purpose, and its spending.
 
-    ``{"participant","purpose","epsilon":"3","delta":"0.00001","spent":[int],"recalled":[int]}``: `spent` are Rényi
-    divergences in billionths, by the orders of privacy_accountant.py. `recalled` is the part of it that the participant
-    reported after a restore of the ledger; absent if there is none.
+    ``{"participant","purpose","epsilon":"3","delta":"0.00001","spent":[int],"recalled":[int]}``
+
+    `spent` has one Rényi divergence, in billionths, for each order in `privacy_accountant.ORDERS`. `recalled` is the
+    part of `spent` that the ledger lost in a restore from a backup and the organisation reported again; absent if none.
     """
 
     PREFIX = "privacy"

@@ -18,14 +18,14 @@ History = Mapping[str, Sequence[tuple[Version, bytes | None]]]  # of each key, t
 
 
 class MemoryState:
-    """The state as one transaction sees it, which records what the transaction does.
+    """An in-memory world state as one transaction sees it, which records the transaction's reads and writes.
 
     Attributes:
         reads: the version of every key that was read; None where there was no such key.
         ranges: the ranges that were scanned.
         writes: the values that were written; None for a deletion.
-        reread: keys that the transaction read after writing them. Such a read returns the old value, so the rule is
-            most likely wrong.
+        reread: keys that the transaction read after writing them. Such a read returns the old value, so it is most
+            likely a bug in the contract function.
     """
 
     def __init__(
@@ -170,6 +170,7 @@ class MemoryContract:
 
 
 def _check_ledger_key(key: str) -> str:
+    """Return a ledger key unchanged; raise `ValueError` if it is empty, is not ASCII or contains a null character."""
     if not key or "\0" in key or not key.isascii():
         raise ValueError("not a key that the contract writes")
     return key

@@ -143,6 +143,7 @@ def _collect_page(
 
 
 def _record_matches_filters(record: Record, where: Mapping[str, str | int]) -> bool:
+    """Return whether every field that `where` names has the given value in the ledger record."""
     return all(getattr(record, field) == value for field, value in where.items())
 
 

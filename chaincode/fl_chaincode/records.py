@@ -158,23 +158,32 @@ KINDS = (CLOSE, ABORT, SETTLE)
 
 @dataclass(frozen=True)
 class Round(Record):
-    """``round/<task>/<number>``: one attempt of the organisations to make the j-th model.
+    """``round/<task>/<number>``: a training round, which is to produce a task's j-th model.
 
     ``{"task","number","j","base","selected":[msp],"moved":[msp],"min_updates","validators":[msp],"q","status","attempt",
     "set":[msp]|null,"included":[msp]|null,"missed":[msp],"term","declarations":{msp:number},"refused":{msp:code}}``
 
-    A round that waits for the task's trainers has selected nobody yet. The attempt is 0 while updates come in and at
-    least 1 from SEALED on. `selected` is in order of selection; `moved` are those whom earlier runs for this model, or
-    the content of their update for the model before it, moved to the end of that order. `set` are those who had
-    submitted when the round was sealed. `included` is null until it is fixed by disagreement about what can be fetched
-    (then it names what is to be included or refused), and in a committed round is what went into the model. `missed`
-    are, in a final round, the selected whose update never arrived or could not be fetched. `term` counts how often V
-    has changed. `declarations` are those of the selected for the task's purpose. `refused` are, in an aborted round,
-    those whose update q votes to abort called invalid; in a committed one the model names them.
+    An aborted round is repeated with the next `number` and the same `j`. The fields `groups`, `turns` and `sending` are
+    absent from the JSON unless they apply.
 
-    A masked round has ``"groups":[[msp]]`` as well, elsewhere absent: a group is selected, and summed, whole or not at
-    all. Under ``merit`` and ``standing`` there is ``"turns":{msp:int}``: how often each was selected before. A round
-    that is not masked has its task's ``"sending":"sealed"``, if the task has it.
+    Attributes:
+        base: the digest of the model from which training starts.
+        selected: the round's trainers, in order of selection; empty while the task waits for its trainers to join.
+        moved: the trainers that were put last in the selection order, because they failed in an earlier round for this
+            model, or sent an invalid update for the previous model.
+        q: the quorum, which is the number of validators that must agree.
+        attempt: 0 while updates come in, 1 once the round is sealed, and one more if validators must attest it again.
+        set: the trainers that had submitted when the round was sealed.
+        included: in a committed round, the trainers whose updates went into the model. Before that it is null, unless
+            validators could not all fetch the same updates; it then lists those that each must include or reject.
+        missed: once the round has ended, the selected trainers whose update never arrived or could not be fetched.
+        term: how often the task's validators or quorum have changed.
+        declarations: the number of each selected trainer's data declaration for the task's purpose.
+        refused: in an aborted round, the trainers whose update a quorum of abort votes called invalid, each with an
+            error code. For a committed round, the `Model` record lists the rejected updates.
+        groups: the masking groups of a masked round, ``[[msp]]``. A group is selected and summed whole or not at all.
+        turns: under the scoring rules ``merit`` and ``standing``, how often each trainer was selected before.
+        sending: ``"sealed"`` if the task has that setting and is not masked.
     """
 
     PREFIX = "round"
@@ -213,7 +222,10 @@ class Round(Record):
         return self.status in (COMMITTED, ABORTED)
 
     def usable(self, present: Sequence[str]) -> tuple[str, ...]:
-        """Return those of `present` whose updates can be summed: in a masked round, only members of complete groups."""
+        """Return the trainers in `present` whose updates can be aggregated.
+
+        That is all of them, except in a masked round, where a trainer's whole masking group must be in `present`.
+        """
         return tuple(present) if self.groups is None else complete_group_members(self.groups, present)
 
     def effective(self, submitted: tuple[str, ...]) -> Self:
@@ -242,9 +254,11 @@ class Update(Record):
 
 @dataclass(frozen=True)
 class Reveal(Record):
-    """``reveal/<task>/<round>/<participant>``: the opening of an update.
+    """``reveal/<task>/<round>/<participant>``: the digest, size and weight of an update, as its trainer revealed them.
 
     ``{"task","round","participant","digest","size","num_examples","nonce"}``
+
+    With the nonce, anyone can check the digest and the weight against the trainer's commitment in `Update`.
     """
 
     PREFIX = "reveal"
@@ -261,9 +275,12 @@ class Reveal(Record):
 
 @dataclass(frozen=True)
 class Vote(Record):
-    """``vote/<task>/<round>/<kind>/<attempt>/<msp>``: a validator wants a phase of the round to end.
+    """``vote/<task>/<round>/<kind>/<attempt>/<msp>``: a validator's vote to close, abort or settle a round.
 
     ``{"task","round","kind","attempt","organisation","refused":{msp:code}}``
+
+    A vote to close ends the wait for updates or attestations, and a vote to settle ends the wait for scores. In a vote
+    to abort, `refused` can name the trainers whose updates are invalid, each with an error code.
     """
 
     PREFIX = "vote"
@@ -279,10 +296,21 @@ class Vote(Record):
 
 @dataclass(frozen=True)
 class Attestation(Record):
-    """``attestation/<task>/<round>/<msp>``: a validator's result of recomputing the round.
+    """``attestation/<task>/<round>/<msp>``: a validator's result of recomputing a round's aggregation.
 
     ``{"task","round","organisation","attempt","version","result","included":[msp],"refused":{msp:code},"model","state",
     "fetched":[digest],"proof","score_commitment":hash|null}``
+
+    Attributes:
+        version: 1 for the validator's first attestation of the round, and one more for each later one.
+        result: the hash of the outcome, on which a quorum must agree; see `hashes.result_digest`.
+        included: the trainers whose updates went into the model.
+        refused: the trainers whose updates were rejected, each with an error code.
+        model: the digest of the new model.
+        state: the digest of the server optimiser's new state.
+        fetched: the digests of the updates that the validator could download.
+        proof: a hash that shows that the validator knew the digest of the summed updates.
+        score_commitment: the hash of the scores that it reveals after the commit; null if it gives none.
     """
 
     PREFIX = "attestation"
@@ -305,14 +333,13 @@ class Attestation(Record):
 
 @dataclass(frozen=True)
 class Opening(Record):
-    """``opening/<task>/<round>/<msp>``: the scores that an attestation committed to.
+    """``opening/<task>/<round>/<msp>``: a validator's revealed scores and metrics, whose hash is in its attestation.
 
     ``{"task","round","organisation","nonce","scores":{msp:int},"metrics":{name:int}}``
 
-    Scores are in millionths, metrics as the task's validators agree (losses and rates in millionths as well).
-
-    Under the rule ``merit``, `scores` say how much each update helped, and ``"new":{msp:int}`` how much of that was
-    new. Elsewhere `new` is absent.
+    Scores are in millionths. Metrics are in the units on which the task's validators agree: millionths for losses and
+    rates. Under the scoring rule ``merit``, `scores` say how much each update improved the model, and
+    ``"new":{msp:int}`` how much of that improvement was novel. Under other rules `new` is absent.
     """
 
     PREFIX = "opening"
@@ -329,7 +356,10 @@ class Opening(Record):
 
 
 class RevokedDeclaration(TypedDict):
-    """A declaration that went into the j-th model, this one or an ancestor of it, and was revoked since."""
+    """A revoked data declaration, and the number `j` of a model that was trained on the declared data.
+
+    A `Model` lists these for itself and for all earlier models of its task.
+    """
 
     participant: str
     purpose: str
@@ -342,12 +372,14 @@ Mark = RevokedDeclaration  # the name in earlier versions
 
 @dataclass(frozen=True)
 class Model(Record):
-    """``model/<task>/<j>``: a committed model; j = 0 is the initial one, of round 0, with nulls.
+    """``model/<task>/<j>``: a task's j-th committed global model, with its digest and the updates that went into it.
 
     ``{"task","j","round","attempt","base":hash|null,"digest","state":hash|null,"included":[msp],"refused":{msp:code},
     "result":hash|null,"aggregate":hash|null,"attested_by":[msp],"declarations":{msp:number},"revoked":[…]}``
 
-    `revoked` is found when a model is read, and empty in the world state.
+    `base` is the digest of the previous model, and `state` that of the server optimiser's state. Model 0 is the initial
+    model: its round is 0 and these hashes, `result` and `aggregate` are null. `revoked` is stored empty; queries fill
+    it with the revoked data declarations that this model or an earlier one was trained on.
     """
 
     PREFIX = "model"
@@ -371,16 +403,18 @@ class Model(Record):
 
 @dataclass(frozen=True)
 class Settlement(Record):
-    """``settlement/<task>/<round>``: what a committed round paid, once.
+    """``settlement/<task>/<round>``: the final scores and token payments of a committed round, written once.
 
     ``{"task","round","j","share","scores":{msp:int},"payments":{msp:int},"scorers":[msp],"metrics":{name:int}}``
 
-    Scores has every included participant, payments those above 0. Scores and metrics are lower medians over the
-    openings of `scorers`. What the payments leave of the share stays in escrow.
+    `share` is the round's part of the reward budget; what is not paid of it stays in escrow. `payments` has only
+    amounts above 0. `scores` has every trainer whose update went into the model. Scores and metrics are the lower
+    medians of the values that the validators in `scorers` revealed.
 
-    Under the rules ``merit`` and ``standing``, `scores` are the middle scores, and ``"grades":{msp:int}`` is each
-    participant's contribution after the round, of which 1,000,000 is average. ``standing`` also has ``"gain":int``, the
-    middle one of the scorers' sums. Elsewhere both are absent.
+    Under the scoring rules ``merit`` and ``standing``, `scores` are derived from upper medians instead, and a masking
+    group has one score, under its first member's name. These rules add ``"grades":{msp:int}``: each contribution to the
+    task so far, where 1,000,000 is average. ``standing`` also adds ``"gain":int``, the lower median of the scorers'
+    sums over all updates. Under other rules both fields are absent.
     """
 
     ABSENT = ("gain", "grades")
@@ -402,10 +436,14 @@ class Settlement(Record):
 
 @dataclass(frozen=True)
 class Standing(Record):
-    """``standing/<task>/<msp>``: an organisation's cumulative scores in a task with the rule ``standing``.
+    """``standing/<task>/<msp>``: an organisation's cumulative scores in a task with the scoring rule ``standing``.
 
-    ``{"task","participant","credit","mean","doubt"}``, in millionths: the sum of its scores, the sum of the average
-    scores in the same rounds, and the scorers' disagreement. See standing_rule.py.
+    ``{"task","participant","credit","mean","doubt"}``, in millionths. See standing_rule.py.
+
+    Attributes:
+        credit: the sum of its scores.
+        mean: the sum of the average scores of all updates in the same rounds.
+        doubt: the uncertainty of `credit`: the root sum of squares of the validators' disagreement in each round.
     """
 
     PREFIX = "standing"
@@ -425,10 +463,16 @@ class Standing(Record):
 
 @dataclass(frozen=True)
 class Account(Value):
-    """``{"own","typical","doubt","disagreement"}``: sums over an organisation's rounds, in millionths of the loss.
+    """An organisation's running totals of one kind of score (helpfulness or novelty) under the scoring rule ``merit``.
 
-    They are its own scores, the typical update's scores, the doubt about its own, and the typical disagreement among
-    scorers. See merit_rule.py.
+    ``{"own","typical","doubt","disagreement"}``: sums over the rounds in which it was scored, in millionths of the
+    model's loss. See merit_rule.py.
+
+    Attributes:
+        own: the sum of its own scores.
+        typical: the sum of the median scores of all updates, with which `own` is compared.
+        doubt: the sum of the uncertainties of its own scores, estimated from how far the validators disagree.
+        disagreement: the sum of the median spreads between the validators' scores of an update.
     """
 
     own: int
@@ -439,9 +483,12 @@ class Account(Value):
 
 @dataclass(frozen=True)
 class Merit(Record):
-    """``merit/<task>/<msp>``: an organisation's two accounts in a task with the rule ``merit``.
+    """``merit/<task>/<msp>``: an organisation's cumulative scores in a task with the scoring rule ``merit``.
 
-    ``{"task","participant","helped":account,"new":account}``: how much its updates helped, and how much of it was new.
+    ``{"task","participant","helped":account,"new":account}``
+
+    `helped` totals the scores for how much its updates improved the model. `new` totals those for novelty: the part of
+    the improvement that could not be had from the previous round's updates or the model itself.
     """
 
     PREFIX = "merit"
@@ -455,5 +502,5 @@ class Merit(Record):
 
     @classmethod
     def empty(cls, task: str, participant: str) -> Self:
-        """Return the score accounts, all zero, of a participant that has not been scored in the task yet."""
+        """Return the cumulative scores, all zero, of a participant that has not been scored in the task yet."""
         return cls(task, participant, Account(0, 0, 0, 0), Account(0, 0, 0, 0))

@@ -29,7 +29,7 @@ _READERS: dict[Any, Mapping[str, Callable[[Any], Any]]] = {}  # by class, made o
 
 
 class Answer(Value):
-    """A data class whose fields are those of a JSON object, by their names."""
+    """The base class of query responses: a data class that is parsed from a JSON object with the same field names."""
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
@@ -45,6 +45,7 @@ def fields_of(kind: Any, value: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _json_parsers_by_field(kind: Any) -> Mapping[str, Callable[[Any], Any]]:
+    """Return, for each field of a response class, the function that converts its JSON value to the field's type."""
     hints = get_type_hints(kind)
     names = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else list(hints)
     return {name: _json_parser_for_type(hints[name]) for name in names}
@@ -81,7 +82,7 @@ class SubmittedUpdate(NamedTuple):
 
 
 class Attested(NamedTuple):
-    """An attestation and, once it was opened, its scores."""
+    """A validator's attestation of a round, and its scores (`opening`), which are null until it has revealed them."""
 
     attestation: Attestation
     opening: Opening | None
@@ -94,7 +95,10 @@ class Attested(NamedTuple):
 
 @dataclass(frozen=True)
 class Electorate(Answer):
-    """A task's current validators and quorum, how often they have changed (term), and the votes to replace them."""
+    """The response of validators:Read: a task's validators, their quorum `q`, and their votes on who validates next.
+
+    `term` counts how often the validators or the quorum have changed.
+    """
 
     task: str
     term: int
@@ -119,7 +123,7 @@ class Revealed(Answer):
 
 @dataclass(frozen=True)
 class Exchanging(Answer):
-    """The progress of a round's exchanges: the latest one's number, and the organisations that have not posted it."""
+    """A multi-party computation's current step, and the parties that have not posted their digests for it."""
 
     number: int
     missing: tuple[str, ...]
@@ -127,7 +131,13 @@ class Exchanging(Answer):
 
 @dataclass(frozen=True)
 class Renewal(Answer):
-    """The wait of a repeated analysis: the latest task so far, and which organisations have new patients or none."""
+    """The state of a repeated analysis that waits until enough organisations have new patients.
+
+    Attributes:
+        last: the task of the analysis's latest run.
+        renewed: the trainers of earlier runs that have joined with new patients.
+        awaited: the trainers of earlier runs that have joined without new patients.
+    """
 
     last: str
     renewed: tuple[str, ...]
@@ -136,7 +146,13 @@ class Renewal(Answer):
 
 @dataclass(frozen=True)
 class Exchanged(Answer):
-    """One exchange: the posted records, the missing organisations, and by message the authors at fault."""
+    """The response of exchanges:Read: what the parties have posted for one step of a multi-party computation.
+
+    Attributes:
+        records: the message digests that each party has posted.
+        missing: the parties that have not posted yet.
+        differs: for each message on which its authors disagree, the authors that may be at fault.
+    """
 
     records: tuple[Exchange, ...]
     missing: tuple[str, ...]
@@ -144,7 +160,7 @@ class Exchanged(Answer):
 
 
 class SpentBudget(TypedDict):
-    """A privacy budget, and the epsilon of what is spent, in millionths."""
+    """A privacy budget, together with the privacy loss spent so far (`used`) as an epsilon in millionths."""
 
     budget: Budget
     used: int
@@ -168,7 +184,11 @@ class Cancelling(TypedDict):
 
 
 class Action(TypedDict):
-    """A call that is due from an organisation (when: now or patience) or open to it (choice), with its arguments."""
+    """A to-do entry: a contract function that an organisation should or may call, and what the call is about.
+
+    `when` is ``now`` (call it at once), ``patience`` (call it after waiting the task's `patience_s` seconds) or
+    ``choice`` (the call is optional).
+    """
 
     function: str
     when: str
@@ -192,11 +212,12 @@ class Action(TypedDict):
 
 
 class TaskStatus(TypedDict):
-    """The current state of a task: its round, votes by kind and attempt, and reveals and attestations by organisation.
+    """The response of tasks:Status: a task's current state and round, and the calls that are due from the caller.
 
-    `model` is the newest committed one, as models:Latest returns it. `absent` are the trainers that have not joined
-    yet, if the task requires joining. Only a task with `crossing` has `exchange`, and only one with `series` that has
-    not started has `renewal`.
+    `votes` lists the voters by kind of vote and then attempt. `reveals` and `attestations` are by organisation. `model`
+    is the newest committed model, as models:Latest returns it. `absent` are the trainers that have not joined yet, if
+    the task requires joining. `exchange` is present only while a linked analysis's round is open, and `renewal` only
+    while a repeated analysis waits to start.
     """
 
     task: Task
@@ -218,7 +239,7 @@ class TaskStatus(TypedDict):
 
 @dataclass(frozen=True)
 class ScoredRound(Answer):
-    """A committed round and, once it was settled, what it scored and paid."""
+    """A committed round's accepted trainers, and its settlement (scores and payments), null until it is paid."""
 
     round: int
     j: int
@@ -228,7 +249,11 @@ class ScoredRound(Answer):
 
 @dataclass(frozen=True)
 class Participation(Answer):
-    """In how many rounds a trainer was selected, accepted, refused, or missed, and what it was paid."""
+    """A trainer's totals in a task: the rounds that selected it, what became of its updates, and the tokens it got.
+
+    `accepted`, `refused` and `missed` count the rounds in which its update went into the model, was rejected, or was
+    not delivered.
+    """
 
     selected: int
     accepted: int
@@ -271,14 +296,17 @@ class Allowed(TypedDict):
 
 
 class UnitPrice(TypedDict):
-    """A price per token as a fraction: price / amount."""
+    """A price per token as an exact fraction: `price`, in the currency's smallest unit, for `amount` tokens."""
 
     price: int
     amount: int
 
 
 class TradedTokens(TypedDict):
-    """What was sold in one currency; sums are decimal text."""
+    """The totals of all settled token sales in one currency, with the lowest and highest price per token.
+
+    The sums `tokens` and `money` are decimal text, because they can exceed the largest JSON integer.
+    """
 
     trades: int
     tokens: str
@@ -288,7 +316,10 @@ class TradedTokens(TypedDict):
 
 
 class SoldService(TypedDict):
-    """What was sold of one service; sums are decimal text."""
+    """The totals of one provider's settled compute orders for one service.
+
+    The sums `quantity` and `tokens` are decimal text, because they can exceed the largest JSON integer.
+    """
 
     orders: int
     quantity: str
@@ -296,7 +327,13 @@ class SoldService(TypedDict):
 
 
 class Volumes(TypedDict):
-    """Offers by currency, orders by provider and service, and what is locked now by kind of deal."""
+    """The response of market:Volumes: the totals of token sales and of compute orders, and the tokens in escrow.
+
+    Attributes:
+        offers: the settled token sales, by currency.
+        orders: the settled compute orders, by provider and then service.
+        locked: the number of tokens now in escrow, under the keys ``offer`` and ``order``.
+    """
 
     offers: dict[str, TradedTokens]
     orders: dict[str, dict[str, SoldService]]
@@ -311,7 +348,7 @@ class KeyedRecord(TypedDict):
 
 
 class RecordPage(TypedDict):
-    """Records of a kind, and where the next page starts; null after the last."""
+    """The response of records:Page: one page of ledger records, and the next page's bookmark (null after the last)."""
 
     kind: str
     records: list[KeyedRecord]

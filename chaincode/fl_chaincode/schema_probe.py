@@ -19,10 +19,10 @@ Path = tuple[str, ...]
 
 
 class Probe:
-    """A placeholder for a value, which collects the schema of the decoders that are applied to it.
+    """A stand-in for an argument's value, which records the JSON Schema of each decoder that is applied to it.
 
     Attributes:
-        schema: the schema collected so far; empty until a form is applied.
+        schema: the JSON Schema recorded so far; empty until a decoder is applied.
     """
 
     def __init__(self, run: "_ProbeRun", path: Path = ()) -> None:
@@ -40,13 +40,19 @@ class Probe:
         return self._run.chosen.get(self._path, choices[0])
 
     def close(self) -> None:
-        """Record that the decoder has read all fields of the JSON object that this probe stands in for."""
+        """Record that the decoder has read every field of the JSON object that this placeholder represents."""
         self._run.closed.append(self._path)
 
 
 @dataclass
 class _ProbeRun:
-    """The state of one run of a decoder: the choices to make, the choices seen, and the objects completed."""
+    """What the probes share during one run of an argument decoder. All paths are positions in the JSON Schema.
+
+    Attributes:
+        chosen: the value that each enumerated field is to take in this run.
+        choices: the allowed values of each enumerated field that the decoder has read.
+        closed: the JSON objects whose fields the decoder has read completely.
+    """
 
     chosen: Mapping[Path, str]
     choices: dict[Path, Sequence[str]] = field(default_factory=dict)
@@ -65,7 +71,10 @@ def describe(what: str, decode: Callable[[str, Any], Any]) -> Schema:
 
 
 def _run_decoder(what: str, decode: Callable[[str, Any], Any], chosen: Mapping[Path, str]) -> tuple[Schema, _ProbeRun]:
-    """Run an argument decoder once on a recording probe, with fixed choices; return the schema and the run."""
+    """Run an argument decoder on a `Probe` instead of a value; return the JSON Schema and the state that it recorded.
+
+    `chosen` gives, by schema path, the value that an enumerated field takes in this run; by default it takes its first.
+    """
     run = _ProbeRun(chosen)
     probe = Probe(run)
     try:
@@ -77,7 +86,10 @@ def _run_decoder(what: str, decode: Callable[[str, Any], Any], chosen: Mapping[P
 
 
 def _distinct_variants(variants: Sequence[Schema], field: str, choices: Sequence[str]) -> list[Schema]:
-    """Return an argument's distinct schema variants, each with the values of `field` that lead to it."""
+    """Merge the equal JSON Schemas in `variants`, and restrict `field` in each to the values for which it applies.
+
+    `variants[i]` is the schema of an object whose enumerated field `field` has the value `choices[i]`.
+    """
     distinct: list[Schema] = []
     taken: list[list[str]] = []
     for variant, choice in zip(variants, choices, strict=True):
@@ -93,12 +105,14 @@ def _distinct_variants(variants: Sequence[Schema], field: str, choices: Sequence
 
 
 def _subschema_at_path(schema: Any, path: Path) -> Any:
+    """Return the part of a JSON Schema at `path`, whose items are keys of objects or indices of lists."""
     for name in path:
         schema = schema[int(name)] if isinstance(schema, list) else schema[name]
     return schema
 
 
 def _replace_subschema(schema: Schema, path: Path, value: Schema) -> None:
+    """Replace, in place, the part of a JSON Schema that is at `path` with `value`."""
     target = _subschema_at_path(schema, path)
     target.clear()
     target.update(value)

@@ -67,15 +67,15 @@ class StubState:
 
 
 class QueryState(StubState):
-    """The world state for a query, which prefetches the keys that the same call read last time.
+    """The world state for a query, which prefetches the keys that the last query with the same arguments read.
 
-    Task status is queried repeatedly, and each request to the peer costs as much as the rest of the response. Extra
-    keys may be read only if the peer says that just the result is wanted: a transaction depends on every key that it
-    has read, and a query can be submitted as a transaction.
+    Task status is polled, and each request to the peer takes as long as computing the rest of the response. Use this
+    class only if the peer says that it discards the call's read set: otherwise a query can be submitted as a
+    transaction, which would depend on every prefetched key.
 
     Args:
-        stub: the transaction.
-        last_keys: the keys that the call read last time, which are replaced by those that it reads now.
+        stub: the chaincode stub of the call.
+        last_keys: the keys that the query read last time; they are replaced in place by those that it reads now.
     """
 
     def __init__(self, stub: Stub, last_keys: dict[str, None]) -> None:
@@ -107,7 +107,10 @@ def _last_keys_of(call: tuple[str, ...]) -> dict[str, None]:
 
 @lru_cache(64)  # calls that are repeated; most others name a round, and are never made again
 def _cached_keys(_call: tuple[str, ...]) -> dict[str, None]:
-    """Return the mutable, initially empty set of prefetch keys that an LRU cache keeps for one query."""
+    """Return the ledger keys that a query with these arguments read last time, as the keys of a shared dictionary.
+
+    The dictionary is empty at first. `QueryState` fills it in place, and `lru_cache` keeps it for the next call.
+    """
     return {}
 
 

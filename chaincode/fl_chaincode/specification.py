@@ -56,7 +56,10 @@ BLAMELESS = (KRUM_EXCLUDED, GROUP_INCOMPLETE)
 
 
 class Options(Value):
-    """A part of which each variant uses some of the fields; the others are None, and absent from the JSON."""
+    """The base class of task settings whose fields depend on the chosen method, such as the aggregation rule.
+
+    The fields that the method does not use are None, and absent from the JSON.
+    """
 
     def to_json(self) -> dict[str, Any]:
         """Return the options as a JSON object, omitting those that are None."""
@@ -65,7 +68,7 @@ class Options(Value):
 
 @dataclass(frozen=True)
 class ModelSpec(Value):
-    """The model as data: ``{"kind", "architecture", "loss", "initial", "size"}``."""
+    """A task's model and the digest of its initial weights: ``{"kind", "architecture", "loss", "initial", "size"}``."""
 
     kind: str  # whose architecture it is, "keras" or a numpy model's name
     architecture: str  # that kind's own JSON text
@@ -85,10 +88,11 @@ SCAFFOLD_RULE = 2
 
 @dataclass(frozen=True)
 class TrainingSpec(Value):
-    """The clients' work: ``{"optimizer", "learning_rate", "epochs", "batch_size"}``.
+    """The settings of each trainer's local training: ``{"optimizer", "learning_rate", "epochs", "batch_size"}``.
 
-    The other fields are optional, and no rule reads them: the optimizer's `SETTINGS`; ``algorithm``, with ``mu`` for
-    fedprox and ``v`` for scaffold; and ``decay`` with ``decay_every``.
+    The other fields are optional, and the contract only validates and stores them: the optimiser's `SETTINGS`;
+    ``algorithm``, with the proximal weight ``mu`` for fedprox or the version ``v`` for scaffold; and the learning
+    rate's ``decay`` with ``decay_every``.
     """
 
     ABSENT = (*SETTINGS, "algorithm", "mu", "decay", "decay_every", "v")
@@ -116,7 +120,11 @@ class TrainingSpec(Value):
 
 @dataclass(frozen=True)
 class ServerSpec(Options):
-    """The server step: ``{"step", "learning_rate"}`` and what `STEPS` names besides, all as decimals."""
+    """The server optimiser, which applies the aggregated update to the global model: ``{"step", "learning_rate"}``.
+
+    `step` is its name, such as ``fedadam``. `STEPS` lists the further settings that each optimiser requires. All
+    numbers are decimal text.
+    """
 
     step: str
     learning_rate: Decimal
@@ -147,11 +155,15 @@ class QuantisationSpec(Value):
 
 @dataclass(frozen=True)
 class AggregationSpec(Options):
-    """How updates are combined: ``{"rule": "none" | "median"}``, or with what `RULES` names besides.
+    """The rule that combines a round's updates, such as ``{"rule": "median"}``, with the options that `RULES` lists.
 
-    Weighted rules may have ``heaviest``, which caps each weight at that multiple of the median. ``norm`` is a decimal,
-    the largest Euclidean norm of an update's mean difference of weights. ``byzantine`` is the number of dishonest
-    participants in a round that the rule must withstand.
+    The rule ``none`` is the weighted mean.
+
+    Attributes:
+        norm: for ``norm-bound``, the largest Euclidean norm of an update's mean difference of weights; a decimal.
+        byzantine: the number of dishonest participants in a round that the rule must withstand.
+        heaviest: for rules that weight updates by their numbers of examples, an optional cap on each weight, as a
+            multiple of the median weight.
     """
 
     rule: str
@@ -175,13 +187,13 @@ class AggregationSpec(Options):
 
 @dataclass(frozen=True)
 class RobustRule:
-    """What the contract knows of a rule for combining updates.
+    """The properties of an aggregation rule, such as the median or Krum, that the contract needs for its checks.
 
     Attributes:
-        options: the fields that it has besides `rule`.
-        chooses: whether it leaves out updates that are no worse than others, as KRUM_EXCLUDED.
-        groups: how many updates, or groups of masked ones, it needs at least.
-        weighted: whether the number of examples counts.
+        options: the fields that the rule requires in a task's `aggregation`, besides `rule`.
+        chooses: whether the rule keeps only some of the valid updates, and excludes the others as `KRUM_EXCLUDED`.
+        groups: the smallest number of updates, or of masking groups, with which the rule works.
+        weighted: whether updates are weighted by their numbers of examples.
     """
 
     options: tuple[str, ...] = ()
@@ -207,10 +219,11 @@ SCORING = (*CUMULATIVE, "leave-one-out", "none")
 
 @dataclass(frozen=True)
 class ScoringSpec(Value):
-    """How contributions are scored and paid: ``{"rule", "cap_percent"}``; `SCORING` lists the rules.
+    """How a task scores updates and pays for them: ``{"rule", "cap_percent"}``; `SCORING` lists the rules.
 
-    One participant earns at most cap_percent of the equal share of a round. Under ``merit`` and ``standing`` there is
-    ``checking_percent`` as well: that part of a round's share pays those who check and score it.
+    A trainer earns at most `cap_percent` percent of what it would get if a round's tokens for training were divided
+    equally. The rules ``merit`` and ``standing`` also have ``checking_percent``: the percentage of a round's tokens
+    that pays the validators for checking and scoring.
     """
 
     ABSENT = ("checking_percent",)
@@ -241,9 +254,10 @@ MASKING = 2
 
 @dataclass(frozen=True)
 class MaskingSpec(Value):
-    """Secure aggregation: ``{"groups","v":2}``, the number of masking groups. Only sums of whole groups are visible.
+    """The settings of secure aggregation: ``{"groups","v":2}``, the number of masking groups and the protocol version.
 
-    With ``v`` the same trainers always have the same groups. Without it, each task forms new groups.
+    Only the sum of a whole group's updates is visible. With the version ``v``, the same trainers form the same groups
+    in every task. Without it, each task forms new groups.
     """
 
     ABSENT = ("v",)
@@ -268,7 +282,11 @@ class PrivacySpec(Value):
 
 @dataclass(frozen=True)
 class CrossingSpec(Value):
-    """A linked analysis (vertical federated learning): ``{"v":1}``. Its round has exchanges of messages."""
+    """The setting ``{"v":1}``, which marks a task as a linked analysis (vertical federated learning).
+
+    In such a task, four trainers run a multi-party computation and post the digests of their messages on the ledger.
+    `v` is the version of that protocol.
+    """
 
     v: int
 
@@ -279,9 +297,12 @@ STOP_RULE = 2
 
 @dataclass(frozen=True)
 class StopSpec(Value):
-    """Early stopping: when a task ends before its last round, judged by the published metrics of its models.
+    """The settings of early stopping, which ends a task once a metric reaches a target or stops improving.
 
     ``{"metric", "direction": "min" | "max", "target": int | null, "patience": int | null, "min_delta": int, "v": 2}``
+
+    `target` and `min_delta` are in millionths. With the version ``v``, very large and very small metrics are compared
+    by their significant digits (see metric_digits.py).
     """
 
     ABSENT = ("v",)
@@ -296,14 +317,17 @@ class StopSpec(Value):
 
 @dataclass(frozen=True)
 class Task(Record):
-    """``task/<id>``: the specification as given to tasks:Create, with sorted lists, and the sponsor.
+    """``task/<id>``: a task's specification as given to tasks:Create, with its lists sorted and its creator added.
 
     ``{"schema":1,"id","trainers":[msp],"validators":[msp],"q","k","min_updates","rounds","patience_s","model":{…},
     "training":{…},"server":{…},"quantisation":{…},"max_examples","aggregation":{…},"scoring":{…},"budget",
     "horizon_rounds","sponsor":msp,"purpose":id|null,"stop":{…}|null,"data":text,"start":"joined",
     "masking":{…},"metrics":[name],"worst":int,"privacy":{…},"crossing":{…},"worth":"none","series":id,"seed":int,
-    "own":[pattern],"sending":"sealed"}``; tasks:Create takes all of these but the sponsor, who is the caller; `purpose`
-    and what follows it may be left out, and what follows `stop` is then absent from the record.
+    "own":[pattern],"sending":"sealed"}``
+
+    `q` is the validators' quorum, and `k` the number of trainers selected for a round. `sponsor` is the creator: it is
+    not part of the argument of tasks:Create, but taken from the caller. The fields from `purpose` on are optional. If
+    they are omitted, `purpose` and `stop` are stored as null, and the others are absent.
     """
 
     PREFIX = "task"
@@ -380,12 +404,12 @@ class Task(Record):
 
     @property
     def adds_up(self) -> bool:
-        """Whether the task is an analysis: it adds up the totals of all trainers, masked in one group."""
+        """Whether the task is a statistical analysis: one masked sum of all trainers' totals, each with weight 1."""
         return self.masking is not None and self.masking.groups == 1 and self.max_examples == 1
 
     @property
     def cost(self) -> tuple[int, ...]:
-        """The privacy cost of one update, as one Rényi divergence for each order; all 0 for a task without noise."""
+        """The privacy cost of one update: a Rényi divergence in billionths for each Rényi order; 0 without DP-SGD."""
         if self.privacy is None:
             return (0,) * len(privacy_accountant.ORDERS)
         steps = self.training.epochs * self.privacy.batches

@@ -59,7 +59,7 @@ class State(Protocol):
 
 
 class KeyReader:
-    """Reads of records by their keys."""
+    """A reader of typed ledger records by their keys, with prefetching; the base class of `Reader` and `Writer`."""
 
     def __init__(self, state: State) -> None:
         self._state = state

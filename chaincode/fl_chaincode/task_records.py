@@ -15,7 +15,9 @@ class Head(Record):
     ``{"task","status","round","j","model","state","unsettled":[round],"counted","best":int|null,"best_j":int|null,
     "stopped":"target|patience|privacy"|null}``
 
-    The last four belong to the task's stop rule: see early_stopping.py.
+    `unsettled` lists the committed rounds that are not paid yet. Early stopping (see early_stopping.py) has judged the
+    models up to number `counted`, of which `best_j` has the best metric, `best`. `stopped` says why the task ends
+    early: the metric reached its target or stopped improving, or the trainers' privacy budgets are spent.
     """
 
     PREFIX = "head"
@@ -54,7 +56,7 @@ class Cancellation(Record):
 class Join(Record):
     """``join/<task>/<msp>``: ``{"task","participant","approval"}``: a trainer has joined a task that waits for it.
 
-    `approval` is the keyed digest of the organisation's approval; absent if none was given.
+    `approval` is a keyed hash of the organisation's internal decision to take part; absent if it gave none.
     """
 
     PREFIX = "join"
@@ -68,7 +70,7 @@ class Join(Record):
 
 @dataclass(frozen=True)
 class Decline(Record):
-    """``decline/<task>/<msp>``: ``{"task","participant"}``: a trainer does not take part, unless it joins later."""
+    """``decline/<task>/<msp>``: ``{"task","participant"}``: a trainer has declined a task, but may still join it."""
 
     PREFIX = "decline"
     KEY = ("task", "participant")
@@ -79,11 +81,15 @@ class Decline(Record):
 
 @dataclass(frozen=True)
 class Masking(Record):
-    """``masking/<task>/<msp>``: a trainer has joined a masked task.
+    """``masking/<task>/<msp>``: a trainer has joined a task with secure aggregation, with its public key and weight.
 
-    ``{"task","participant","public","num_examples","table","approval"}``: its X25519 key for this task, 64 hex digits,
-    and its weight in all rounds. `table` numbers its tables, see repeated_analyses.py; it is absent for the
-    first one. `approval` is that of `Join`.
+    ``{"task","participant","public","num_examples","table","approval"}``
+
+    Attributes:
+        public: its X25519 public key for this task, as 64 hex digits.
+        num_examples: its weight in every round.
+        table: the version of its data, which rises when it has new patients (see repeated_analyses.py); absent for 1.
+        approval: a keyed hash of the organisation's internal decision to take part; absent if it gave none.
     """
 
     PREFIX = "masking"
@@ -99,15 +105,18 @@ class Masking(Record):
 
     @property
     def number(self) -> int:
-        """The version number of the data table with which the trainer joined the masked task."""
+        """The version of the trainer's data when it joined: 1 at first, and higher once it has new patients."""
         return self.table or 1
 
 
 @dataclass(frozen=True)
 class Series(Record):
-    """``series/<first task>``: the state of an analysis that has been repeated.
+    """``series/<first task>``: the latest run of a repeated analysis, and the data versions that its runs have used.
 
-    ``{"series","task","tables":{msp:int}}``: its newest task, and the highest number of each organisation's tables.
+    ``{"series","task","tables":{msp:int}}``
+
+    `series` is the task of the first run and `task` that of the latest. `tables` has the highest data version with
+    which each organisation has taken part. An organisation raises its version when it has enough new patients.
     """
 
     PREFIX = "series"
@@ -120,9 +129,12 @@ class Series(Record):
 
 @dataclass(frozen=True)
 class Charge(Record):
-    """``charge/<task>/<msp>``: ``{"task","participant","j","again"}``: up to which model its privacy budget has paid.
+    """``charge/<task>/<msp>``: the latest model `j` of a task for which a trainer's privacy budget was charged.
 
-    `again` is the round for which it has paid once more, because the update for that model was lost; else absent.
+    ``{"task","participant","j","again"}``
+
+    `again` is the latest round in which that model was charged once more, because the trainer had lost its update;
+    otherwise it is absent.
     """
 
     PREFIX = "charge"
@@ -137,10 +149,12 @@ class Charge(Record):
 
 @dataclass(frozen=True)
 class Rehearsal(Record):
-    """``rehearsal/<task>/<number>/<msp>``: what masking 64 zeros gives a trainer.
+    """``rehearsal/<task>/<number>/<msp>``: a trainer's part in a test of secure aggregation: 64 zeros, masked.
 
-    ``{"task","number","participant","masked","secrets":{msp:hex}}``: little-endian 32-bit numbers as hex digits; the
-    secrets with the other members are absent until the sum was found wrong.
+    ``{"task","number","participant","masked","secrets":{msp:hex}}``
+
+    `masked` holds little-endian 32-bit numbers as hex digits. `secrets` are the test's secrets that the trainer shared
+    with each other member; they are absent unless it has published them, because the masks did not sum to zero.
     """
 
     PREFIX = "rehearsal"
@@ -156,10 +170,12 @@ class Rehearsal(Record):
 
 @dataclass(frozen=True)
 class Exchange(Record):
-    """``exchange/<task>/<round>/<number>/<msp>``: what an organisation has sent to the others while a round is open.
+    """``exchange/<task>/<round>/<number>/<msp>``: a party's message digests for one step of a multi-party computation.
 
-    ``{"task","round","number","organisation","digests":{name:hash},"sizes":{name:int}}``: by the names of the messages,
-    which end with the numbers of the parties that write them.
+    ``{"task","round","number","organisation","digests":{name:hash},"sizes":{name:int}}``
+
+    `number` is the step. Digests and sizes are keyed by message name. A name ends with the party numbers of the
+    message's authors: parties 1 and 3 both write ``sums.13``.
     """
 
     PREFIX = "exchange"
@@ -179,9 +195,10 @@ class Validation(Record):
 
     ``{"task","participant","number","j","model":hash,"records","cases","pairs","said":int|null,"seen":int|null}``
 
-    Counts are rounded to two significant digits. `pairs` is the concordance in percent: how many of 100 pairs of a case
-    and a non-case the model ranks correctly. `said` is the predicted and `seen` the observed rate of the outcome, in
-    percent; both are null for a model that only ranks.
+    `records` counts the records, and `cases` those that have the outcome, both rounded to two significant digits.
+    `pairs` is the concordance in percent: how many of 100 pairs of a case and a non-case the model ranks correctly.
+    `said` is the predicted and `seen` the observed rate of the outcome, in percent; both are null for a model that only
+    ranks.
     """
 
     PREFIX = "validation"
@@ -201,11 +218,11 @@ class Validation(Record):
 
 @dataclass(frozen=True)
 class Election(Record):
-    """``election/<task>/<term>/<msp>``: a validator's vote for who validates from the next round on.
+    """``election/<task>/<term>/<msp>``: a validator's vote on a task's validators and quorum for the next rounds.
 
     ``{"task","term","organisation","validators":[msp],"q"}``
 
-    The term counts how often V has changed, so that votes about one V say nothing about the next.
+    `term` counts how often the validators or the quorum `q` have changed, so that a vote expires with the next change.
     """
 
     PREFIX = "election"

@@ -7,10 +7,10 @@ from fl_chaincode.codec import Record
 
 @dataclass(frozen=True)
 class Entry(Record):
-    """``token/entry/<owner>/<id>``: ``{"id","owner","amount","cause"}``: tokens that nobody has spent yet.
+    """``token/entry/<owner>/<id>``: an owner's unspent tokens (a UTXO): ``{"id","owner","amount","cause"}``.
 
-    The cause is the key of the record that made it: an issue, a transfer, a spending, an order, an offer, a task
-    (change, or the escrow's return) or a settlement.
+    `cause` is the key of the ledger record that created the entry: an `Issue`, `Transfer`, `Spending`, `Order`, `Offer`
+    or `Settlement`, or a `Task` (for the change from paying its reward budget, or the refund of what is left).
     """
 
     PREFIX = "token/entry"
@@ -36,7 +36,12 @@ class Escrow(Record):
 
 @dataclass(frozen=True)
 class Issue(Record):
-    """``token/issue/<request_id>``: ``{"request_id","to","amount","votes":[msp],"issued":bool}``."""
+    """``token/issue/<request_id>``: a proposal to create tokens for an organisation, and the votes for it.
+
+    ``{"request_id","to","amount","votes":[msp],"issued":bool}``
+
+    `issued` becomes true when a majority of the consortium has voted, which creates the tokens.
+    """
 
     PREFIX = "token/issue"
     KEY = ("request_id",)
@@ -59,9 +64,11 @@ class Supply(Record):
 
 @dataclass(frozen=True)
 class Transfer(Record):
-    """``token/transfer/<sender>/<request_id>``: the answer to a transfer, kept for its repetitions.
+    """``token/transfer/<sender>/<request_id>``: the receipt of tokens:Transfer, returned if it is repeated.
 
     ``{"sender","request_id","inputs":[id],"to","amount","outputs":[id]}``
+
+    `inputs` are the token entries that the transfer spent, and `outputs` those that it created.
     """
 
     PREFIX = "token/transfer"
@@ -89,9 +96,11 @@ class Allowance(Record):
 
 @dataclass(frozen=True)
 class Approval(Record):
-    """``token/approval/<owner>/<request_id>``: the answer to an approval, kept for its repetitions.
+    """``token/approval/<owner>/<request_id>``: the receipt of tokens:Approve, returned if it is repeated.
 
     ``{"owner","request_id","spender","expected","amount"}``
+
+    The request changed the spender's allowance from `expected` to `amount`.
     """
 
     PREFIX = "token/approval"
@@ -106,9 +115,11 @@ class Approval(Record):
 
 @dataclass(frozen=True)
 class Spending(Record):
-    """``token/spending/<spender>/<request_id>``: a transfer from an allowance, kept for its repetitions.
+    """``token/spending/<spender>/<request_id>``: the receipt of tokens:TransferFrom, returned if it is repeated.
 
     ``{"spender","request_id","owner","inputs":[id],"to","amount","outputs":[id]}``
+
+    The spender used its allowance to pay `amount` from the owner's token entries `inputs`, which created `outputs`.
     """
 
     PREFIX = "token/spending"

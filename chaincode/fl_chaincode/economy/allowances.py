@@ -22,7 +22,10 @@ from fl_chaincode.state import KeyReader, Reader, Writer
 
 @dataclass(frozen=True)
 class ApprovalOrder:
-    """The argument of tokens:Approve: ``{"request_id","spender","expected","amount"}``."""
+    """The argument of tokens:Approve, which sets a token allowance: ``{"request_id","spender","expected","amount"}``.
+
+    The spender's allowance becomes `amount`, but only if it is currently `expected`.
+    """
 
     request_id: str
     spender: str
@@ -105,4 +108,5 @@ def allowance(state: Reader, owner: str, spender: str) -> Allowed:
 
 
 def _read_allowance_or_zero(state: KeyReader, owner: str, spender: str) -> Allowance:
+    """Read how many of an owner's tokens a spender may spend; the amount is 0 if the owner has set no allowance."""
     return state.get(Allowance, owner, spender) or Allowance(owner, spender, 0)

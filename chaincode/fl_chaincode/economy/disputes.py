@@ -18,7 +18,7 @@ def ballot(state: KeyReader, caller: Caller, kind: str, owner: str, request_id: 
 
 
 def was_cast(state: KeyReader, ballot: Ballot) -> bool:
-    """Return whether this vote in a market dispute is already on the ledger."""
+    """Return whether the ledger already holds `ballot`, a member's vote for one outcome of a market dispute."""
     return (
         state.get(Ballot, ballot.kind, ballot.owner, ballot.request_id, ballot.outcome, ballot.organisation) is not None
     )

@@ -22,7 +22,13 @@ payment_reference = line(140, shortest=1)  # as long as SEPA's remittance inform
 
 @dataclass(frozen=True)
 class OfferRequest:
-    """The argument of offers:Make: ``{"request_id","inputs":[id],"amount","price","currency","terms"}``."""
+    """The argument of offers:Make, which offers tokens for sale.
+
+    ``{"request_id","inputs":[id],"amount","price","currency","terms"}``
+
+    `amount` tokens from the seller's unspent entries `inputs` are offered for the total `price`, in the currency's
+    smallest unit. `terms` says how the money is to be paid.
+    """
 
     request_id: str
     inputs: tuple[str, ...]
@@ -142,6 +148,7 @@ def read(state: Reader, seller: str, request_id: str) -> Offer:
 
 
 def _read_offer(state: KeyReader, seller: str, request_id: str) -> Offer:
+    """Read an offer to sell tokens from the ledger; raise `FLError` if there is none."""
     stored = state.get(Offer, seller, request_id)
     if stored is None:
         raise FLError("FL-OFFER-UNKNOWN", f"{seller} has made no offer {request_id}")

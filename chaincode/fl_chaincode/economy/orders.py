@@ -22,9 +22,11 @@ _STATUS = {SETTLE: SETTLED, REFUND: REFUNDED}
 
 @dataclass(frozen=True)
 class OrderRequest:
-    """The argument of orders:Place.
+    """The argument of orders:Place: a compute job to buy from a provider.
 
     ``{"request_id","provider","service","version","quantity","job","inputs":[id]}``
+
+    `version` is that of the price list which the buyer has seen. `inputs` are its unspent token entries that pay.
     """
 
     request_id: str
@@ -108,6 +110,7 @@ def read(state: Reader, buyer: str, request_id: str) -> Order:
 
 
 def _read_order(state: KeyReader, buyer: str, request_id: str) -> Order:
+    """Read an order for a compute job from the ledger; raise `FLError` if there is none."""
     stored = state.get(Order, buyer, request_id)
     if stored is None:
         raise FLError("FL-ORDER-UNKNOWN", f"{buyer} has placed no order {request_id}")

@@ -14,7 +14,10 @@ from fl_chaincode.state import KeyReader, Reader, Writer
 
 @dataclass(frozen=True)
 class PriceRequest:
-    """The argument of prices:Publish: ``{"request_id","services":{name:int},"description"?}``."""
+    """The argument of prices:Publish, a provider's price list: ``{"request_id","services":{name:int},"description"?}``.
+
+    `services` has the price in tokens of one unit of each service.
+    """
 
     request_id: str
     services: Mapping[str, int]

@@ -59,7 +59,7 @@ def transfer_order(what: str, text: str) -> TransferOrder:
 
 
 def entries_to_spend(what: str, text: str) -> tuple[str, ...]:
-    """Decode the second argument of tasks:Create: ``{"inputs":[id]}`` or ``{}``."""
+    """Decode the IDs of the token entries that pay a new task's reward budget, from ``{"inputs":[id]}`` or ``{}``."""
     with Fields.of(what, text) as fields:
         return fields.sorted_unique("inputs", args.digest) if "inputs" in fields else ()
 
@@ -110,7 +110,11 @@ def check_payee(state: KeyReader, organisation: str) -> None:
 
 
 def pay(state: Writer, owner: str, inputs: Sequence[str], to: str, amount: int, cause: str) -> tuple[str, ...]:
-    """Move tokens from the owner's entries; return the ids of the payment and, if there is any, of the change."""
+    """Spend the owner's unspent token entries `inputs` to pay `amount` to the organisation `to`.
+
+    Returns:
+        The ID of the payee's new entry, followed by that of the owner's change if there is any.
+    """
     change = spend(state, owner, inputs, amount, cause)
     payment = entry(to, amount, cause, "payment")
     state.put(payment)
@@ -159,5 +163,6 @@ def total_supply(state: Reader) -> TotalSupply:
 
 
 def _read_total_supply(state: KeyReader) -> int:
+    """Return the number of tokens ever issued; 0 before any were."""
     stored = state.get(Supply)
     return stored.supply if stored else 0

@@ -37,11 +37,14 @@ _MAX_ATTACHMENT = 4096  # characters of an attachment, and of a signature with i
 
 @dataclass(frozen=True)
 class MotionOrder:
-    """The argument of consortium:Vote.
+    """The argument of consortium:Vote: the motion that the caller votes for.
 
-    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss","subject"}``. A vote to admit or to
-    dismiss may have ``"attachment"``, which says more of the subject and is the same in all votes, and ``"signature"``:
-    what the voter's administrator has signed of the channel's change.
+    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss","subject"}``
+
+    `subject` is an organisation, or for ``cancel`` a task. A vote to admit an organisation to the channel, or to
+    dismiss it, may have two more fields. ``"attachment"`` holds details such as the organisation's request to join, and
+    must be the same in all votes. ``"signature"`` is the voter's administrator's signature on the channel configuration
+    update.
     """
 
     request_id: str
@@ -137,12 +140,12 @@ def _put_if_changed(state: Writer, stored: Motion, motion: Motion) -> Motion:
 
 
 def _other_voters(voters: tuple[str, ...], organisation: str) -> tuple[str, ...]:
-    """Return the voters without this organisation."""
+    """Return the MSP IDs in `voters` other than `organisation`."""
     return tuple(voter for voter in voters if voter != organisation)
 
 
 def _other_opponents(against: tuple[str, ...] | None, organisation: str) -> tuple[str, ...] | None:
-    """Return the other opponents of a motion; None if there are none, so that the record omits the field."""
+    """Return a motion's opponents without `organisation`; None if none are left, so that the record omits the field."""
     return _other_voters(against or (), organisation) or None
 
 
@@ -169,6 +172,7 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
 
 
 def _remove_consortium_member(state: Writer, members: Consortium, organisation: str) -> None:
+    """Remove an organisation from the consortium; raise `FLError` if fewer than `MIN_MEMBERS` would remain."""
     if len(members.organisations) <= MIN_MEMBERS:
         raise FLError("FL-CONSORTIUM-SMALL", f"a consortium has at least {MIN_MEMBERS} members")
     _set_members(state, members, _other_voters(members.organisations, organisation))

@@ -59,7 +59,7 @@ def register(state: Writer, caller: Caller, profile: Profile) -> Participant:
     """Register the caller's organisation, or replace its profile without changing its status.
 
     An omitted contact is kept, because programs register at every start and know only the name. An organisation that
-    registers for the first time with a carried admission becomes a member of the consortium.
+    registers for the first time becomes a member of the consortium if it names the motion that has admitted it.
     """
     stored = state.get(Participant, caller.msp_id)
     if stored is None and profile.admission is not None:
@@ -100,7 +100,7 @@ def update(state: Writer, caller: Caller, change: ProfileChange) -> Participant:
 
 
 def _contact(contact: str | None, stored: Participant | None) -> str | None:
-    """Return the new contact: None keeps the stored one, and an empty text removes it."""
+    """Return the contact details to store for a participant: None keeps the stored ones, and "" removes them."""
     if contact is None:
         return stored.contact if stored else None
     return contact or None

@@ -49,6 +49,10 @@ def cost(noise: str, batches: int, steps: int) -> tuple[int, ...]:
 
 
 def _renyi_divergence_at_order(order: int, noise: Decimal, batches: int, steps: int) -> int:
+    """Return the Rényi divergence of `steps` steps of DP-SGD at one order, in billionths, rounded up.
+
+    Each step is the sampled Gaussian mechanism, with the noise multiplier `noise` and the sampling rate 1/`batches`.
+    """
     c = _EXACT
     twice_variance = c.multiply(Decimal(2), c.multiply(noise, noise))
     if batches == 1:
@@ -65,7 +69,12 @@ def _renyi_divergence_at_order(order: int, noise: Decimal, batches: int, steps: 
 
 @lru_cache(256)
 def limit(epsilon: str, delta: str) -> tuple[int, int]:
-    """Return the index in `ORDERS` of the order at which a budget is checked, and the divergence it allows there."""
+    """Return the limit that an (epsilon, delta) privacy budget sets on the Rényi divergence that may be spent.
+
+    Returns:
+        The index in `ORDERS` of the one Rényi order at which the budget is checked, and the largest divergence allowed
+        at that order, in billionths.
+    """
     epsilon_units = _round_to_int(_EXACT.multiply(Decimal(UNIT), Decimal(epsilon)), ROUND_FLOOR)
     limits = [epsilon_units + offset for offset in _conversion_offsets(delta)]
     best = 0
@@ -109,7 +118,10 @@ def fits(epsilon: str, delta: str, spent: Sequence[int]) -> bool:
 
 
 def spent_epsilon(delta: str, spent: Sequence[int]) -> int:
-    """Return the epsilon of the spent divergences, in millionths. It is independent of the budget's epsilon."""
+    """Convert spent Rényi divergences, one for each order, to the smallest epsilon at this delta, in millionths.
+
+    The result does not depend on the epsilon of the privacy budget.
+    """
     if not any(spent):
         return 0
     epsilon = min(divergence - offset for divergence, offset in zip(spent, _conversion_offsets(delta), strict=True))
@@ -117,4 +129,5 @@ def spent_epsilon(delta: str, spent: Sequence[int]) -> int:
 
 
 def _round_to_int(value: Decimal, rounding: str) -> int:
+    """Round a decimal to an integer with the given rounding mode of the module `decimal`, such as `ROUND_CEILING`."""
     return int(value.to_integral_value(rounding=rounding, context=_EXACT))

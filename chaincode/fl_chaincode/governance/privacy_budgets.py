@@ -65,7 +65,10 @@ def declare(state: Writer, caller: Caller, claim: BudgetClaim) -> Budget:
 
 @dataclass(frozen=True)
 class SpentClaim:
-    """The argument of privacy:Recall: ``{"purpose","spent":[int]}``, by the orders of privacy_accountant.py."""
+    """The argument of privacy:Recall, an organisation's total privacy spending: ``{"purpose","spent":[int]}``.
+
+    `spent` has one Rényi divergence, in billionths, for each order in `privacy_accountant.ORDERS`.
+    """
 
     purpose: str
     spent: tuple[int, ...]
@@ -88,7 +91,10 @@ def _decode_divergences(what: str, value: Any) -> tuple[int, ...]:
 
 
 def recall(state: Writer, caller: Caller, claim: SpentClaim) -> Budget:
-    """Raise the recorded spending of the caller's privacy budget after the ledger was restored; never lower it."""
+    """Add to the caller's privacy budget the spending that the ledger lost in a restore from a backup.
+
+    The caller states its total spending for a purpose. The recorded spending rises to that total, and is never lowered.
+    """
     stored = state.get(Budget, caller.msp_id, claim.purpose)
     if stored is None:
         raise _missing_budget_error(caller.msp_id, claim.purpose)
@@ -102,9 +108,10 @@ def recall(state: Writer, caller: Caller, claim: SpentClaim) -> Budget:
 
 
 def pay_again(state: Writer, caller: Caller, task_id: str, number: int) -> Charge:
-    """Charge the caller's privacy budget again for a round's model, because it lost its noisy update and retrains.
+    """Charge the caller's privacy budget a second time for a round's model, so that it may train with new noise.
 
-    The first update for a model is charged automatically. Repeated calls for one round charge only once.
+    A trainer needs this if it has lost the noisy update that it sent before. The first update for a model is charged
+    automatically. Repeated calls for one round charge only once.
     """
     round_, task = lookup.started_round(state, task_id, number), lookup.task(state, task_id)
     if task.privacy is None:
@@ -160,7 +167,10 @@ def payers(state: KeyReader, task: Task, trainers: Sequence[str], j: int) -> tup
 
 
 def charge(state: Writer, task: Task, participant: str, j: int) -> None:
-    """Charge a participant's privacy budget for its first update towards a task's j-th model."""
+    """Charge the cost of one update to a trainer's privacy budget, unless it has already paid for the j-th model.
+
+    A task without DP-SGD costs nothing. Raise `FLError` if the privacy budget cannot cover the cost.
+    """
     if task.privacy is None:
         return
     paid = state.get(Charge, task.id, participant)
@@ -181,6 +191,7 @@ def _after_charge(task: Task, budget: Budget) -> Budget:
 
 
 def _read_privacy_budget(state: KeyReader, task: Task, participant: str) -> Budget:
+    """Read a participant's privacy budget for a task's purpose; raise `FLError` if it has set none."""
     stored = state.get(Budget, participant, task.purpose or "")
     if stored is None:
         raise _missing_budget_error(participant, task.purpose or "")
@@ -188,6 +199,7 @@ def _read_privacy_budget(state: KeyReader, task: Task, participant: str) -> Budg
 
 
 def _missing_budget_error(participant: str, purpose: str) -> FLError:
+    """Return the FL-PRIVACY-UNKNOWN error for a participant that has set no privacy budget for a purpose."""
     return FLError("FL-PRIVACY-UNKNOWN", f"{participant} has no privacy budget for {purpose}")
 
 

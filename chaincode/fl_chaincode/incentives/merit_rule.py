@@ -1,7 +1,8 @@
-"""The payment rule ``merit``: scores accumulate over a task, and count as far as the scorers agree (docs/pay.md).
+"""The scoring rule ``merit``: pay trainers by their cumulative scores for helpfulness and novelty (docs/pay.md).
 
-Each update gets two scores from every other organisation: how much it helped, and how much of that was new. Each kind
-has an account, which is compared with a typical member's. Everything is an integer; 1,000,000 is average.
+Each update gets two scores from every other validator: how much it helped the model, and how much of that was new.
+Each kind is summed over the task in an `Account`, which is compared with a typical member's. The more the validators
+disagree, the closer the result stays to average. Everything is an integer; 1,000,000 is average.
 
 "Middle" always means the upper median. No minority of scorers can push it below the lowest honest score, or lift it
 above the highest. The constants were chosen in the simulation of `bench/pay` and are part of the rule: a ledger's old
@@ -36,14 +37,17 @@ SMALL_DIVISOR = 4
 
 @dataclass(frozen=True)
 class Tally:
-    """The summary of one kind of scores that an update got in one round, in millionths of the loss.
+    """The validators' scores of one update in one round, either for helpfulness or for novelty, as medians and spreads.
+
+    All values are in millionths of the model's loss. A negative score means that the update made the model worse.
 
     Attributes:
-        score: the upper median of the other organisations' scores.
-        counted: the score, except that harm counts only beyond the typical update's harm.
-        disagreement: the spread of the other organisations' scores.
-        typical: the upper median of all updates' scores.
-        typical_disagreement: the upper median of all updates' disagreements.
+        score: the upper median of the scores that other organisations gave the update.
+        counted: what is added to the sender's cumulative score. It equals `score`, unless both `score` and `typical`
+            are negative: it is then `score - typical`, but at most 0.
+        disagreement: the spread of the scores that other organisations gave the update.
+        typical: the upper median of `score` over all the round's updates.
+        typical_disagreement: the upper median of `disagreement` over all the round's updates.
     """
 
     score: int
@@ -55,14 +59,15 @@ class Tally:
 
 @dataclass(frozen=True)
 class Assessment:
-    """The result of a round's scores under the rule ``merit``.
+    """The result of applying the scoring rule ``merit`` to one round, by trainer or masking group.
 
     Attributes:
-        helped: how much each update helped; only updates that at least two others scored.
-        new: how much of that was new; the same updates.
-        scores: every unit's score for helping; 0 if it has none.
-        merits: every unit's accounts after the round.
-        grades: every unit's contribution after the round.
+        helped: the validators' scores for how much each update improved the model. An update is listed only if at
+            least two other organisations scored it.
+        new: their scores for novelty, for the same updates.
+        scores: each update's median score from `helped`; 0 if it is not listed there.
+        merits: the cumulative scores, including this round.
+        grades: the contributions to the task so far, scaled to a mean of `AVERAGE`.
     """
 
     helped: dict[str, Tally]
@@ -73,12 +78,12 @@ class Assessment:
 
 
 def assess(units: Units, openings: Mapping[str, Opening], before: Mapping[str, Merit]) -> Assessment:
-    """Add a round's contribution scores to each organisation's cumulative accounts under the rule ``merit``.
+    """Apply the scoring rule ``merit`` to one round; return the scores, new cumulative scores and contributions.
 
     Args:
-        units: the scored updates or masked groups, with their members.
-        openings: the revealed scores by scorer; only those with both scores of every unit.
-        before: every unit's accounts before this round.
+        units: the scored updates or masking groups, each with the organisations whose work it is.
+        openings: the revealed scores, by validator. Each must score all of `units` for helpfulness and for novelty.
+        before: the cumulative scores before this round, with the same keys as `units`.
     """
     small = _small_scorers(openings)
     helped = _tally(units, {scorer: opening.scores for scorer, opening in openings.items()}, small)
@@ -91,13 +96,19 @@ def assess(units: Units, openings: Mapping[str, Opening], before: Mapping[str, M
 
 
 def neutral_points(account: Account) -> int:
-    """Return the prior that is added to both sides of a score ratio, so that uncertain scores keep it near 1."""
+    """Return the amount that `ratio` adds to its numerator and denominator, so that uncertain scores keep it near 1.
+
+    It is doubt² / (typical + disagreement / `DISAGREEMENT_DIVISOR`), or 0 if that divisor is 0.
+    """
     scale = account.typical + account.disagreement // DISAGREEMENT_DIVISOR
     return account.doubt * account.doubt // scale if scale else 0
 
 
 def ratio(account: Account) -> int:
-    """Return a cumulative score as a multiple of a typical member's: 0 to 2 (1 if unscored), in millionths."""
+    """Return an organisation's cumulative score divided by a typical member's, in millionths, limited to 0 to 2.
+
+    Uncertain scores move the ratio towards 1 (see `neutral_points`). It is 1 if the organisation was never scored.
+    """
     if not account.typical:
         return AVERAGE
     added = neutral_points(account)
@@ -105,7 +116,11 @@ def ratio(account: Account) -> int:
 
 
 def unscaled_contribution(merit: Merit) -> int:
-    """Return an organisation's score ratio for helping, capped at `NEW_WEIGHT` times its ratio for what was new."""
+    """Return an organisation's contribution, before all contributions are scaled to a mean of `AVERAGE`.
+
+    It is the organisation's cumulative helpfulness score relative to a typical member's, but at most `NEW_WEIGHT` times
+    the same ratio for its novelty score.
+    """
     return min(ratio(merit.helped), NEW_WEIGHT * ratio(merit.new))
 
 
@@ -127,7 +142,13 @@ def _small_scorers(openings: Mapping[str, Opening]) -> frozenset[str]:
 
 
 def _tally(units: Units, scores_by_scorer: ScoresByScorer, small: frozenset[str]) -> dict[str, Tally]:
-    """Summarise a round's scores of one kind, for each update that at least two other organisations scored."""
+    """Return a `Tally` (median score and spread) for each update that at least two other organisations have scored.
+
+    Args:
+        units: the scored updates or masking groups, each with the organisations whose work it is.
+        scores_by_scorer: each validator's scores in one round, either all for helpfulness or all for novelty.
+        small: the validators with few held-out records, which `_spread` leaves out.
+    """
     others = {
         unit: {
             scorer: clamp(scores[unit], MAX_SCORE)
@@ -153,7 +174,7 @@ def _tally(units: Units, scores_by_scorer: ScoresByScorer, small: frozenset[str]
 
 
 def _add_round(before: Merit, helped: Tally, new: Tally) -> Merit:
-    """Return an organisation's accounts with one round's scores added."""
+    """Return an organisation's cumulative scores with one round's scores for helpfulness and novelty added."""
     return replace(
         before,
         helped=_add_to_account(before.helped, helped, CAUTION * helped.typical_disagreement),
@@ -162,7 +183,10 @@ def _add_round(before: Merit, helped: Tally, new: Tally) -> Merit:
 
 
 def _add_to_account(before: Account, round_: Tally, doubt: int) -> Account:
-    """Add one round's own and typical score, doubt and disagreement to an organisation's cumulative account."""
+    """Return an organisation's running totals of one kind of score, with one round's summary `round_` added.
+
+    `doubt` is the uncertainty of this round's score. The typical score is added as at least 1.
+    """
     return Account(
         own=clamp(before.own + round_.counted, MAX_INTEGER),
         typical=clamp(before.typical + max(1, round_.typical), MAX_INTEGER),
@@ -172,12 +196,17 @@ def _add_to_account(before: Account, round_: Tally, doubt: int) -> Account:
 
 
 def _upper_median(values: Iterable[int]) -> int:
+    """Return the median; of an even number of values, the higher of the middle two."""
     ordered = sorted(values)
     return ordered[len(ordered) // 2]
 
 
 def _spread(scores: Mapping[str, int], small: frozenset[str]) -> int:
-    """Return the range of the scores, without small scorers and without the outer quarters."""
+    """Return the spread of the validators' scores of one update: their range without the lowest and highest quarter.
+
+    The validators in `small`, which have few held-out records, are left out if at least two others remain. Two scores
+    often agree by chance, so the range is multiplied by 4 if there are only two, and by 2 if only two remain.
+    """
     ordered = sorted(score for scorer, score in scores.items() if scorer not in small)
     if len(ordered) < 2:
         ordered = sorted(scores.values())

@@ -1,4 +1,8 @@
-"""Commit-reveal of scores: committed with the attestation and opened after the commit, so that none can be copied."""
+"""Reveal and list the validators' scores of updates.
+
+A validator commits to a hash of its scores in its attestation, and reveals them only after the round is committed, so
+that no validator can copy another's.
+"""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -20,9 +24,10 @@ _INTEGER = between(-MAX_INTEGER, MAX_INTEGER)
 
 @dataclass(frozen=True)
 class OpeningClaim:
-    """The third argument of scores:Open: ``{"nonce","scores":{msp:int},"metrics":{name:int}}``.
+    """The third argument of scores:Open, a validator's scores: ``{"nonce","scores":{msp:int},"metrics":{name:int}}``.
 
-    Under the rule ``merit`` it also has ``"new":{msp:int}``; without that, only its metrics count.
+    Under the scoring rule ``merit`` it also has each update's novelty score, ``"new":{msp:int}``. If that field is
+    missing there, the validator's scores are ignored and only its metrics count.
     """
 
     nonce: str
@@ -38,12 +43,13 @@ def opening_claim(what: str, text: str) -> OpeningClaim:
 
 
 def numbered_opening(what: str, value: Any) -> tuple[int, OpeningClaim]:
-    """Decode the revealed scores of an earlier round, and that round's number, from inside an attestation."""
+    """Decode one item of an attestation's `openings`: an earlier round's number, and the scores revealed for it."""
     with Fields(what, value) as fields:
         return fields.integer("round", 1, args.MAX_NUMBER), _decode_score_opening(fields)
 
 
 def _decode_score_opening(fields: Fields) -> OpeningClaim:
+    """Decode the nonce, scores and metrics that a validator reveals, from the fields of a JSON object."""
     return OpeningClaim(
         nonce=fields.take("nonce", args.digest),
         scores=fields.mapping("scores", args.msp_id, _INTEGER),
@@ -55,7 +61,7 @@ def _decode_score_opening(fields: Fields) -> OpeningClaim:
 def open_scores(state: Writer, caller: Caller, task_id: str, number: int, claim: OpeningClaim) -> Opening:
     """Reveal the scores whose hash the calling validator attested in a round, once that round is committed.
 
-    An opening that comes after the settlement stays as evidence and pays nobody.
+    Scores that are revealed after the round was paid are stored as evidence, and change no payment.
     """
     organisation = caller.msp_id
     opening = Opening(task_id, number, organisation, claim.nonce, claim.scores, claim.metrics, claim.new)

@@ -45,7 +45,11 @@ class Evidence:
 
 
 def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlement:
-    """Pay a committed round's rewards once agreeing validators have revealed scores, or a quorum votes not to wait."""
+    """Pay a committed round's rewards, once its scores are revealed or a quorum has voted not to wait for them.
+
+    Only the scores of validators that attested the committed result count. If scores add up over the task, earlier
+    rounds must be settled first.
+    """
     stored = state.get(Settlement, task_id, number)
     if stored is not None:
         return stored
@@ -99,7 +103,7 @@ def gather_evidence(state: KeyReader, round_: Round) -> Evidence:
 
 
 def agrees(attestation: Attestation, model: Model) -> bool:
-    """Return whether an attestation has the committed result and a valid proof that its author aggregated."""
+    """Return whether an attestation has the committed result, and proves that its validator knew the aggregate."""
     return attestation.result == model.result and is_proven(attestation, model.aggregate)
 
 
@@ -153,7 +157,11 @@ def _median_scores(evidence: Evidence) -> dict[str, int]:
 def _by_contribution(
     task: Task, round_: Round, evidence: Evidence, totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
-    """Return a round's settlement under cumulative scoring: it pays validators, and trainers by contribution."""
+    """Return `settlement` with its scores and payments filled in by the scoring rule ``merit`` or ``standing``.
+
+    Trainers are paid in proportion to their contributions to the task so far. A validator gets a fixed fee if its
+    attestation was counted in the commit and it scored every update. The round's scores are also added to `totals`.
+    """
     units = scored_units(evidence.model.included, round_.groups)
     openings = complete_openings(task, units, evidence.openings)
     settlement = (_by_merit_rule if task.scoring.by_merit else _by_standing_rule)(units, openings, totals, settlement)
@@ -169,7 +177,10 @@ def _by_contribution(
 def _by_merit_rule(
     units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
-    """Add a round's scores to the totals by the rule ``merit``, and put scores and grades into its settlement."""
+    """Return `settlement` with the scores and contributions that the scoring rule ``merit`` gives.
+
+    The round's scores are also added to the organisations' cumulative scores in `totals`.
+    """
     assessment = merit_rule.assess(units, openings, totals.of(Merit, tuple(units)))
     totals.update(assessment.merits)
     return replace(settlement, scores=assessment.scores, grades=assessment.grades)
@@ -178,7 +189,10 @@ def _by_merit_rule(
 def _by_standing_rule(
     units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
-    """Add a round's scores to the totals by the rule ``standing``, and put scores and grades into its settlement."""
+    """Return `settlement` with the scores, gain and contributions that the scoring rule ``standing`` gives.
+
+    The round's scores are also added to the organisations' cumulative scores in `totals`.
+    """
     scores = {scorer: opening.scores for scorer, opening in openings.items()}
     assessment = assess(units, scores, totals.of(Standing, tuple(units)))
     totals.update(assessment.standings)
@@ -187,7 +201,10 @@ def _by_standing_rule(
 
 
 def complete_openings(task: Task, units: Units, openings: Mapping[str, Opening]) -> dict[str, Opening]:
-    """Return the revealed scores of only those validators that gave every required score to every update."""
+    """Return the revealed scores, by validator, of only those validators that scored every update or group in `units`.
+
+    Under the scoring rule ``merit`` a validator must have given both scores, for helpfulness and for novelty.
+    """
     return {
         scorer: opening
         for scorer, opening in openings.items()
@@ -201,13 +218,17 @@ def checking_share(task: Task, share: int) -> int:
 
 
 def member_grades(units: Units, grades: Mapping[str, int], included: Sequence[str]) -> dict[str, int]:
-    """Return each included organisation's contribution: its group's if masked, the average if none was scored."""
+    """Return the contribution by which each trainer with an update in a round's model is paid.
+
+    `grades` has the contribution of each scored update or masking group in `units`; every member of a group gets the
+    group's. If nothing was scored, every trainer in `included` gets `AVERAGE`.
+    """
     earned = {member: grades[unit] for unit, members in units.items() for member in members}
     return earned or dict.fromkeys(included, AVERAGE)
 
 
 def cumulative_record_type(task: Task) -> type[Merit] | type[Standing]:
-    """Return the record class, `Merit` or `Standing`, that holds a task's cumulative scores."""
+    """Return the record class for a task's cumulative scores: `Merit` if it pays by ``merit``, else `Standing`."""
     return Merit if task.scoring.by_merit else Standing
 
 

@@ -32,12 +32,12 @@ ScoresByScorer = Mapping[str, Mapping[str, int]]
 
 @dataclass(frozen=True)
 class Assessment:
-    """The result of a round's scores under the rule ``standing``.
+    """The result of applying the scoring rule ``standing`` to one round.
 
     Attributes:
-        gain: what the round gained, as the scorers see it.
-        scores: the score that counted, for each scored update or group.
-        standings: every unit's `Standing` record after the round.
+        gain: the round's total improvement: the lower median of the validators' sums of scores over all updates.
+        scores: this round's score of each update or masking group.
+        standings: the cumulative scores of each update's sender or masking group, including this round.
     """
 
     gain: int
@@ -46,11 +46,14 @@ class Assessment:
 
 
 class CumulativeScores:
-    """A cache of a task's `Standing` or `Merit` records, because a transaction cannot read its own writes.
+    """Each organisation's cumulative scores in a task (`Standing` or `Merit` records), cached for one transaction.
+
+    One transaction can settle several rounds, each of which builds on the last, but Fabric does not let it read its own
+    writes. `changed` collects the records that must be written at the end.
 
     Args:
-        task: the task's id.
-        state: where they are read; without it all begin at 0.
+        task: the task's ID.
+        state: the ledger from which the records are read; without it, all scores start at 0.
     """
 
     def __init__(self, task: str, state: KeyReader | None = None) -> None:
@@ -75,12 +78,12 @@ class CumulativeScores:
 
 
 def assess(units: Units, scores_by_scorer: ScoresByScorer, standings: Mapping[str, Standing]) -> Assessment:
-    """Add a round's scores to the cumulative scores.
+    """Apply the scoring rule ``standing`` to one round; return its scores and the new cumulative scores.
 
     Args:
-        units: the scored updates or masked groups, with their members.
-        scores_by_scorer: the scores by scorer; only of those that scored every unit.
-        standings: every unit's `Standing` record before this round.
+        units: the scored updates or masking groups, each with the organisations whose work it is.
+        scores_by_scorer: the revealed scores, by validator. Each validator must have scored all of `units`.
+        standings: the cumulative scores before this round, with the same keys as `units`.
     """
     bounded = {
         scorer: {unit: clamp(given[unit], MAX_SCORE) for unit in units} for scorer, given in scores_by_scorer.items()
@@ -95,7 +98,17 @@ def assess(units: Units, scores_by_scorer: ScoresByScorer, standings: Mapping[st
 
 
 def _add_to_standing(before: Standing, scores: Sequence[int], gain: int, average: int) -> tuple[int, Standing]:
-    """Add a round's score to an organisation's cumulative record; return the counted score and the new record."""
+    """Return an update's score for one round, and its sender's `Standing` record with that score added.
+
+    The score is the upper median of `scores`, limited to plus or minus `gain`. It is 0 if `gain` is not positive. With
+    fewer than `MIN_SCORERS` scores it is 0 too, and the record is unchanged.
+
+    Args:
+        before: the sender's cumulative scores before this round.
+        scores: the scores that other organisations gave the update, in ascending order.
+        gain: the round's total improvement, which is the lower median of the validators' sums of scores.
+        average: `gain` divided by the number of scored updates.
+    """
     half = len(scores) // 2
     if len(scores) < MIN_SCORERS:
         return 0, before
@@ -118,7 +131,11 @@ def _add_to_standing(before: Standing, scores: Sequence[int], gain: int, average
 
 
 def grade(standing: Standing) -> int:
-    """Return an organisation's contribution, from 0 to twice the average; the average if it was never scored."""
+    """Return an organisation's contribution: its cumulative score relative to the average, where `AVERAGE` means equal.
+
+    The result is between 0 and twice `AVERAGE`. It is `AVERAGE` for an organisation that was never scored, and stays
+    closer to that the more the validators disagree.
+    """
     neutral = 2 * standing.doubt  # as many points for everybody, so that doubtful scores move little
     if neutral + standing.mean == 0:
         return AVERAGE
@@ -127,7 +144,10 @@ def grade(standing: Standing) -> int:
 
 
 def scored_all(units: Iterable[str], scores: Mapping[str, int]) -> bool:
-    """Whether a scorer scored every update: leaving one out would be a way to choose who is compared."""
+    """Return whether a validator's `scores` cover every update or masking group in `units`.
+
+    A validator that could skip an update could choose which organisations are compared.
+    """
     return all(unit in scores for unit in units)
 
 

@@ -35,10 +35,10 @@ def abort(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
 
 
 def awaited(state: Reader, task_id: str, number: int) -> list[str]:
-    """Return the trainers that a round must wait for, because it has too few updates and a repeat would be the same.
+    """Return the trainers without which an open round cannot go on, because aborting and repeating it would not help.
 
-    The list is empty if enough have submitted, or if a repeated round would differ in its trainers, declarations or
-    validators. Votes to close and to abort can help then.
+    The list is empty if enough trainers have submitted, or if the repeated round would have other trainers, data
+    declarations or validators. Votes to close and to abort the round can help then.
     """
     stored = lookup.round_record(state, task_id, number)
     head, submitted = lookup.head(state, task_id), lookup.submitters(state, stored)
@@ -56,7 +56,7 @@ def awaited(state: Reader, task_id: str, number: int) -> list[str]:
 
 
 def _participants_key(round_: Round) -> tuple[int, frozenset[str], dict[str, int]]:
-    """Return a round's validator term, trainers and data declarations, to compare it with a repeat of it."""
+    """Return what shows whether a repeated round differs: its count of validator changes, trainers and declarations."""
     return round_.term, frozenset(round_.selected), dict(round_.declarations)
 
 
@@ -77,9 +77,9 @@ def rerun(
 
 
 def blamed_by_quorum(round_: Round, votes: Sequence[Vote]) -> dict[str, str]:
-    """Return the participants whose updates a quorum of abort votes calls invalid, with the agreed error code.
+    """Return the trainers whose updates a quorum of abort votes calls invalid, each with the agreed error code.
 
-    With too few valid updates nothing can be attested, so the votes give the reason. Fewer than q cannot blame anyone.
+    A round with too few valid updates cannot be attested, so only the votes can say which updates were invalid.
     """
     accusations = [(participant, code) for vote in votes for participant, code in vote.refused.items()]
     revealed_by = round_.set or ()
@@ -98,10 +98,10 @@ def _is_task_ending(state: KeyReader, round_: Round) -> bool:
 
 
 def missed(state: KeyReader, round_: Round) -> tuple[str, ...]:
-    """Return a round's trainers that did not submit or reveal, or whose update could not be fetched.
+    """Return a round's trainers that did not submit or reveal an update, or whose update could not be fetched.
 
-    What can be fetched is judged as Commit judges it, by q of the attestations of this attempt; where fewer than q
-    have attested, nobody can be blamed for it.
+    As in rounds:Commit, an update counts as fetched if a quorum of the current attempt's attestations lists it. If
+    fewer validators than the quorum have attested, no trainer is blamed for an update that was not fetched.
     """
     if round_.status == OPEN:
         submitted = lookup.submitters(state, round_)

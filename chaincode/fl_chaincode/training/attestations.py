@@ -21,10 +21,13 @@ from fl_chaincode.state import Reader, Writer
 
 @dataclass(frozen=True)
 class AttestationClaim:
-    """The third argument of attestations:Submit.
+    """The third argument of attestations:Submit: a validator's result of recomputing a round.
 
     ``{"attempt","version","result","included":[msp],"refused":{msp:code},"model","state","fetched":[digest],"proof",
     "score_commitment":hash|null,"openings":[{"round","nonce","scores","metrics"}]}``
+
+    `openings` reveals the validator's scores of earlier rounds. The record class `Attestation` explains the other
+    fields.
     """
 
     fields: dict[str, Any]  # of the record, beside its key

@@ -1,8 +1,9 @@
-"""Cancel a task, at the request of its creator or of q of its validators.
+"""Cancel a task, at the request of its creator or of a quorum of its validators.
 
-It takes effect when the round that runs ends, by commit or by abort; a round to which nobody has submitted may then be
-aborted at once. Committed rounds are settled as ever, and with the last of them the rest of the budget returns. If
-the validators are gone for good, a majority of the consortium ends the task without them, so that no budget is lost.
+A cancellation takes effect when the current round ends, by commit or by abort; a round to which nobody has submitted
+may then be aborted at once. Committed rounds are settled as usual, and with the last of them the rest of the reward
+budget returns to the creator. If the validators are gone for good, a majority of the consortium ends the task without
+them, so that no tokens are lost.
 """
 
 from dataclasses import replace
@@ -18,9 +19,10 @@ from fl_chaincode.training import early_stopping
 
 
 def cancel(state: Writer, caller: Caller, task_id: str, reason: str | None = None) -> Cancellation:
-    """Ask to cancel a task: as its creator, whose request suffices, or as one of q validators.
+    """Ask to cancel a task. Its creator's request suffices; otherwise a quorum of its validators must ask.
 
-    With a reason, the sponsor also withdraws the task's results. It can do so after the end, but only once.
+    By giving a reason, the creator also withdraws the task's results. It can do that once, even after the task has
+    ended.
     """
     task = lookup.task(state, task_id)
     if reason is not None:
@@ -56,7 +58,7 @@ def _withdraw_task_results(state: Writer, caller: Caller, task: Task, reason: st
 
 
 def keys(task: Task, round_: Round) -> list[str]:
-    """Return the keys of the possible cancellation requests of the creator and the round's validators."""
+    """Return the ledger keys at which the task's creator and the round's validators store a request to cancel it."""
     return [Cancellation.key_of(task.id, organisation) for organisation in _eligible_organisations(task, round_)]
 
 
@@ -66,7 +68,7 @@ def _eligible_organisations(task: Task, round_: Round) -> tuple[str, ...]:
 
 
 def wanted_by(state: KeyReader, task: Task, round_: Round) -> tuple[str, ...]:
-    """Return which of the sponsor and the round's validators want the task to end."""
+    """Return the organisations that have asked to cancel a task, among its creator and the round's validators."""
     cancellations = state.get_many(
         Cancellation, [(task.id, organisation) for organisation in _eligible_organisations(task, round_)]
     )

@@ -27,14 +27,14 @@ from fl_chaincode.training.quorum import Decision, current_attestations, decide,
 
 
 def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate: str | None = None) -> Round:
-    """Commit a sealed round's model if a quorum attests it; retry, abort or mark as disputed a stuck round.
+    """Commit a sealed round's model if a quorum attests it; if none can, retry, abort or mark the round as disputed.
 
     Args:
         state: the ledger.
-        task_id: the task.
-        number: the round.
-        aggregate: the aggregate digest A, which opens the proofs of those who have summed. Without it nothing can be
-            committed, but a stuck round is still recognised.
+        task_id: the task's ID.
+        number: the round's number.
+        aggregate: the digest of the summed updates, against which the proofs in the attestations are checked. Without
+            it nothing can be committed, but a round that cannot reach a quorum is still recognised.
     """
     stored = lookup.started_round(state, task_id, number)
     if stored.status == COMMITTED:
@@ -101,6 +101,7 @@ def _write_committed_round(state: Writer, round_: Round, decision: Decision, agg
 
 
 def _build_model_record(round_: Round, decision: Decision, aggregate: str | None) -> Model:
+    """Build, but do not store, the record of a round's new model from the attestations on which a quorum agrees."""
     winner = decision.winners[0]
     return Model(
         task=round_.task,
@@ -136,10 +137,11 @@ def _head_after_commit(state: KeyReader, committed: Round, model: Model) -> Head
 def _settle_earlier(
     state: KeyReader, task: Task, head: Head, totals: CumulativeScores
 ) -> tuple[Head, list[Settlement]]:
-    """Compute the payments of earlier unsettled rounds whose scores have all been revealed by now.
+    """Settle the earlier unpaid rounds to which no more scores can come; return the task's `Head` and the settlements.
 
-    With q below the number of validators, the last opening of a round often arrives only after the next commit, so
-    more than one round may be waiting. If scores add up over the task, each waits for those before it.
+    Nothing is written yet. If the quorum is below the number of validators, a round's last scores are often revealed
+    only after the next commit, so several rounds may be unpaid. If scores add up over the task, each round also waits
+    for the rounds before it.
     """
     settlements = []
     earlier = head.unsettled[:-1]

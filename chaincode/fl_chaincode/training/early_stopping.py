@@ -59,14 +59,15 @@ def _stored_settlement(state: KeyReader, head: Head, j: int) -> Settlement | Non
 def judge(
     rule: StopSpec, head: Head, j: int, value: int | None, exact: tuple[int | None, int | None] | None = None
 ) -> Head:
-    """Compare the j-th model's metric with the best so far and the target; return the task's updated head.
+    """Apply early stopping to a task's j-th model; return the task's `Head` with the best model and any reason to stop.
 
     Args:
-        rule: The task's stop rule.
-        head: The task's head before this model.
+        rule: The task's early stopping settings.
+        head: The task's `Head` record before this model is judged.
         j: The model's number.
-        value: Its metric in millionths; None if no validator opened it.
-        exact: Its metric and the best one before it, as `value_of` returns them; by default, from their millionths.
+        value: The model's metric in millionths; None if no validator revealed it.
+        exact: The model's metric and the best metric before it, at the higher precision of `metric_digits.value_of`.
+            By default, `value` and `head.best` are compared.
     """
     own, best = exact or (None if each is None else each * MILLIONTH for each in (value, head.best))
     if own is not None and _is_better(rule, own, best):

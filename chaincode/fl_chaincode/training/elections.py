@@ -1,7 +1,8 @@
-"""Validator elections: q votes replace a task's validators (V) and quorum (q) when the next round opens.
+"""Validator elections: a quorum of a task's validators can replace the validators and the quorum from the next round.
 
-A round keeps the V and q that it was opened with. Votes carry the term, the number of changes so far, so that an old
-vote cannot meet a later V. Leaving the consortium changes nothing in tasks that run: their validators vote.
+A round keeps the validators and the quorum that it was opened with. Each vote names the term, the number of changes so
+far, so that an old vote cannot count after a change. A validator that leaves the consortium stays in running tasks
+until their validators vote it out.
 """
 
 from dataclasses import dataclass
@@ -16,7 +17,7 @@ from fl_chaincode.state import KeyReader, Reader, Writer
 
 @dataclass(frozen=True)
 class Electorate:
-    """The validators of a round."""
+    """A round's validators, their quorum `q`, and how often either has changed in the task (`term`)."""
 
     validators: tuple[str, ...]
     q: int
@@ -25,7 +26,10 @@ class Electorate:
 
 @dataclass(frozen=True)
 class ElectionClaim:
-    """The second argument of validators:Vote: ``{"term","validators":[msp],"q"}``."""
+    """The second argument of validators:Vote, the proposed validators and quorum: ``{"term","validators":[msp],"q"}``.
+
+    `term` is how often they have changed so far. A vote with another number is rejected as out of date.
+    """
 
     term: int
     validators: tuple[str, ...]
@@ -67,10 +71,10 @@ def check_quorum(validators: tuple[str, ...], q: int) -> None:
 
 
 def next_electorate(state: KeyReader, ended: Round) -> Electorate:
-    """Return who validates the next round.
+    """Return the next round's validators and quorum: those that a quorum has voted for, or else the current ones.
 
-    New validators have to wait while one of them is suspended or no longer in the consortium: a vote must not stop the
-    task.
+    An elected set does not take over while one of its organisations is inactive or no longer in the consortium, so that
+    an election cannot stall the task.
     """
     present = Electorate(ended.validators, ended.q, ended.term)
     votes = _read_election_votes(state, ended)
@@ -100,6 +104,7 @@ def _are_all_eligible(state: KeyReader, election: Election) -> bool:
 
 
 def _read_election_votes(state: KeyReader, round_: Round) -> list[Election]:
+    """Return the votes of a round's validators on who validates next; votes from before the last change are omitted."""
     keys = [(round_.task, round_.term, validator) for validator in round_.validators]
     return [election for election in state.get_many(Election, keys) if election is not None]
 

@@ -20,7 +20,7 @@ FIRST_ROUND = 1  # the number of the round that waits
 def join(state: Writer, caller: Caller, task_id: str, approval: str | None = None) -> Join:
     """Join a task as one of its trainers; the task starts when all its trainers have joined.
 
-    The second argument is the keyed digest of the organisation's approval.
+    The optional `approval` is a keyed hash of the organisation's internal decision to take part. It is only stored.
     """
     task = lookup.task(state, task_id)
     if task.masking is not None:

@@ -22,7 +22,11 @@ ELEMENTS = 64
 
 @dataclass(frozen=True)
 class RehearsalClaim:
-    """The third argument of masks:Rehearse: ``{"masked":hex,"secrets":{msp:hex}}``; the secrets come later."""
+    """The third argument of masks:Rehearse, which tests secure aggregation: ``{"masked":hex,"secrets":{msp:hex}}``.
+
+    `masked` is a vector of zeros with the caller's masks added. `secrets` are the test's secrets that it shared with
+    each other member; it sends them in a second call, if the members' vectors do not sum to zero.
+    """
 
     masked: str
     secrets: Mapping[str, str] | None
@@ -38,7 +42,11 @@ def rehearsal_claim(what: str, text: str) -> RehearsalClaim:
 
 
 def rehearse(state: Writer, caller: Caller, task_id: str, number: int, claim: RehearsalClaim) -> Rehearsal:
-    """Publish the caller's masked zeros for a rehearsal, or in a second call the pairwise secrets that it used."""
+    """Publish the caller's part in a test of secure aggregation: a vector of zeros with its masks added.
+
+    The masked zeros of all members should sum to zero. If they do not, each member calls again with the secrets that it
+    shared with the others for this test, so that the faulty member can be found.
+    """
     masked_task(state, task_id)
     if state.get(Masking, task_id, caller.msp_id) is None:
         raise FLError("FL-TRAINER-OUTSIDE", f"{caller.msp_id} has not joined task {task_id}")

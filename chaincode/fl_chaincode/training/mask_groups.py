@@ -29,5 +29,8 @@ def assign_stable_groups(trainers: Iterable[str], count: int) -> Groups:
 
 
 def complete_group_members(groups: Groups, present: Sequence[str]) -> tuple[str, ...]:
-    """Return the members of the groups that are completely present: a group is summed whole or not at all."""
+    """Return the members of the masking groups whose members are all in `present`.
+
+    Masks cancel only in the sum of a whole group, so the updates of an incomplete group cannot be used.
+    """
     return tuple(member for group in groups if all(participant in present for participant in group) for member in group)

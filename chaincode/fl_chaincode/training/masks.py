@@ -23,7 +23,11 @@ _LOW_ORDER = (0, 1, _ORDER_8, 39382357235489614581723060781553021112529911719440
 
 @dataclass(frozen=True)
 class MaskingClaim:
-    """The second argument of masks:Join: ``{"public","num_examples","approval"}``, the last as in tasks:Join."""
+    """The second argument of masks:Join: ``{"public","num_examples","approval"}``.
+
+    These are the trainer's X25519 public key, its weight in every round and, optionally, a keyed hash of its
+    organisation's internal decision to take part.
+    """
 
     public: str
     num_examples: int
@@ -39,9 +43,10 @@ def masking_claim(what: str, text: str) -> MaskingClaim:
 
 
 def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table: int = 1) -> Masking:
-    """Join a masked task with a fixed public key and weight; it starts when all its trainers have joined.
+    """Join a task with secure aggregation, giving the caller's public key and its weight for all rounds.
 
-    A repeated analysis also waits for new patients. Until it starts, its trainers may rejoin with another table.
+    The task starts when all its trainers have joined. A repeated analysis also waits until enough of them have new
+    patients; until then, a trainer may join again with another `table`, the version number of its data.
     """
     task = masked_task(state, task_id)
     number = None if table == 1 else table
@@ -80,7 +85,10 @@ def _check_key(public: str) -> None:
 
 
 def _check_declared(state: Writer, task: Task, participant: str, weight: int) -> None:
-    """Reject a joining trainer without a valid data declaration, or weighing more than its examples times epochs."""
+    """Reject a trainer that joins a masked task without a valid data declaration, or with too large a weight.
+
+    Its weight in the aggregate may be at most its declared number of examples times the task's epochs.
+    """
     number = declarations.covering_declarations(state, task.purpose or "", joining.FIRST_ROUND, [participant]).get(
         participant
     )

@@ -1,8 +1,8 @@
-"""An order-preserving integer encoding of metrics that millionths cannot express, such as a loss of 2.8e10 or 3e-8.
+"""Encode very large or very small metrics, such as a loss of 2.8e10 or 3e-8, as integers that keep their order.
 
-In millionths, the first is capped and the second is 0. So a validator opens a second whole number beside such a metric,
-under its name and `SUFFIX`. That number holds a decimal exponent and seven digits, and is ordered as the values are, so
-the median of these numbers is that of the values.
+The ledger holds metrics as whole millionths, in which the first of these is capped and the second is 0. So a validator
+reveals a second integer beside such a metric, under the metric's name plus `SUFFIX`. That integer holds a decimal
+exponent and seven digits, and is ordered as the values are, so the median of these integers is that of the values.
 """
 
 from collections.abc import Mapping
@@ -25,16 +25,20 @@ MILLIONTH = ONE // 10**6
 
 
 def encode_digits(digits: int, exponent: int) -> int:
-    """Encode a metric d.dddddd * 10^exponent as one integer that sorts like it. `digits` has the metric's sign."""
+    """Encode a metric d.dddddd * 10^exponent as one integer; a larger metric gives a larger integer.
+
+    `digits` is the seven significant digits as a signed integer: -2.8e10 has -2800000 and the exponent 10.
+    """
     size: int = (exponent + EXPONENT + 1) * 10**DIGITS + abs(digits)
     return size if digits > 0 else -size
 
 
 def value_of(metrics: Mapping[str, int], name: str) -> int | None:
-    """Return a metric in units of 1 / `ONE`; None if it is absent.
+    """Return the metric `name` at the best precision available, multiplied by `ONE`; None if `metrics` lacks it.
 
-    Its digits count only if the millionths are capped or coarse, and agree with them. So a minority that opens digits
-    cannot move a median by more than its rounding.
+    `metrics` holds it in millionths, and may hold its significant digits under `name` plus `SUFFIX`. These are used
+    only if the value in millionths is capped or has fewer than four digits, and the two entries agree. So a minority of
+    validators that reveals such digits cannot move a median by more than its rounding error.
     """
     if name not in metrics:
         return None

@@ -21,9 +21,11 @@ CONCORDANCE_STEP, RATE_STEP = 2, 5
 
 @dataclass(frozen=True)
 class ValidationClaim:
-    """The second argument of validations:Submit.
+    """The second argument of validations:Submit: a model's performance on the caller's own records.
 
     ``{"number","j","model":hash,"records","cases","pairs","said":int|null,"seen":int|null}``
+
+    The record class `Validation` explains the fields.
     """
 
     number: int

@@ -12,7 +12,10 @@ def latest(state: Reader, task_id: str) -> Model:
 
 
 def read(state: Reader, task_id: str, j: int) -> Model:
-    """Return a committed model, marked with the revoked declarations that went into it; 0 is the initial one."""
+    """Return a task's j-th committed model, where 0 is the initial model.
+
+    Its field `revoked` lists the data declarations that it or an earlier model was trained on, and that were revoked.
+    """
     return declarations.with_revocations(state, lookup.task(state, task_id), lookup.model(state, task_id, j))
 
 

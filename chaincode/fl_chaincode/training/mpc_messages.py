@@ -74,7 +74,11 @@ def post(state: Writer, caller: Caller, task_id: str, number: int, exchange: int
 
 
 def _check_messages(round_: Round, organisation: str, exchange: int, claim: Messages) -> None:
-    """Reject a party's posted message digests if they exceed the limits, or if a name misstates the authors."""
+    """Reject a party's message digests for a multi-party computation step if they are malformed or exceed the limits.
+
+    The limits are `MAX_EXCHANGES` steps and `MAX_MESSAGES` messages. Each message needs a digest and a size. Its name
+    must end with its authors' party numbers in ascending order, among them that of the posting organisation.
+    """
     if exchange > MAX_EXCHANGES:
         raise invalid("number", f"at most {MAX_EXCHANGES}")
     if len(claim.digests) > MAX_MESSAGES or claim.digests.keys() != claim.sizes.keys():
@@ -102,9 +106,10 @@ def party_order(round_: Round) -> list[str]:
 
 
 def inconsistent_messages(round_: Round, records: Sequence[Exchange]) -> dict[str, tuple[str, ...]]:
-    """Return the possible culprits for each inconsistent message: the authors that omit it, or else all its authors.
+    """Return the messages of a multi-party computation step on which their authors disagree, each with the suspects.
 
-    Authors that have not posted yet are ignored.
+    Several parties compute the same message. If some of them omitted it, they are the suspects. Otherwise, if the
+    digests or sizes differ, all its authors are. An author that has not posted this step yet causes no disagreement.
     """
     parties = party_order(round_)
     posted = {record.organisation: record for record in records}
@@ -161,5 +166,6 @@ def _read_exchange_records(state: KeyReader, round_: Round, exchange: int) -> li
 
 
 def _parties_yet_to_post(round_: Round, records: Sequence[Exchange]) -> tuple[str, ...]:
+    """Return the round's trainers that have no entry in `records`, the postings of one multi-party computation step."""
     posted = [record.organisation for record in records]
     return tuple(organisation for organisation in sorted(round_.selected) if organisation not in posted)

@@ -11,12 +11,12 @@ from fl_chaincode.training.mask_groups import complete_group_members
 
 
 def open_next_or_end(state: Writer, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Head:
-    """Open the next round or end the task; return the new head, which the caller writes.
+    """Write a task's next round, or end the task; return the task's updated `Head` record, which the caller writes.
 
     Args:
         state: the ledger.
         task: the task.
-        head: with what this transaction has changed: models, settlements, the stop rule's judgement.
+        head: the task's `Head` record, with this transaction's new model, settlements and early stopping decision.
         ended: the round that this transaction commits or aborts.
         moved: the trainers that come last in the next round's selection order.
     """

@@ -18,7 +18,11 @@ CHOICE = "choice"
 
 
 def in_task(state: Reader, task: Task, head: Head, round_: Round, me: str) -> Iterator[Action]:
-    """Yield a task's open choices: to start without absent trainers, to replace its validators, or to cancel it."""
+    """Yield to-do entries for the optional calls that the organisation `me` can make in a running task.
+
+    The creator may start the task without the trainers that have not joined. A validator may support a proposed change
+    of validators. Both may support another organisation's request to cancel the task.
+    """
     if head.status != RUNNING or me not in (task.sponsor, *round_.validators):
         return
     if round_.status == WAITING and me == task.sponsor and task.masking is None:
@@ -38,7 +42,10 @@ def in_task(state: Reader, task: Task, head: Head, round_: Round, me: str) -> It
 
 
 def in_consortium(state: Reader, me: str) -> Iterator[Action]:
-    """Yield the motions, the issues of tokens and the disputes that a member of the consortium has no vote in yet."""
+    """Yield a to-do entry for each open consortium vote in which the organisation `me` has not voted yet.
+
+    These are votes on motions, on issuing tokens and on market disputes. Yield nothing if `me` is not a member.
+    """
     members = state.get(Consortium)
     if members is None or me not in members.organisations:
         return
@@ -53,7 +60,10 @@ def in_consortium(state: Reader, me: str) -> Iterator[Action]:
 
 
 def _open_dispute_votes(state: Reader, me: str) -> Iterator[Action]:
-    """Yield the possible votes in each running market dispute in which an organisation has not voted yet."""
+    """Yield to-do entries for the undecided market disputes in which the organisation `me` has not voted yet.
+
+    There is one entry for each outcome that another member has voted for.
+    """
     voters: dict[tuple[str, str, str], dict[str, list[str]]] = {}
     for ballot in state.scan(Ballot):
         outcomes = voters.setdefault((ballot.kind, ballot.owner, ballot.request_id), {})

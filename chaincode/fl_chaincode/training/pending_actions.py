@@ -30,14 +30,16 @@ NOW, PATIENCE = "now", "patience"
 
 @dataclass(frozen=True)
 class TaskSnapshot:
-    """A task's head, round, votes and attestations, as read together in one query.
+    """The state of a task and its current round, read in one query, from which each organisation's due calls follow.
 
     Attributes:
-        agreeing: by unsettled round, the validators that attested the committed result with a valid proof.
-        ending: whether the task ends with the present round.
+        votes: the validators that have voted in the round, by kind of vote and then attempt.
+        agreeing: for each unpaid round, the validators that attested its committed result with a valid proof, and
+            committed to scores.
+        ending: whether the task ends with the current round, because it was cancelled or stops early.
         absent: the trainers that have not joined, if the task requires joining.
-        barred: the selected trainers whose declaration has been revoked, or whose privacy budget is spent.
-        behind: the organisations that have not posted the latest exchange, if the round has exchanges.
+        barred: the selected trainers whose data declaration has been revoked, or whose privacy budget is spent.
+        behind: in a multi-party computation, the parties that have not posted their digests for the current step.
     """
 
     task: Task
@@ -160,7 +162,10 @@ def _settlement_actions(snapshot: TaskSnapshot, me: str) -> Iterator[Action]:
 
 
 def _vote_action_unless_cast(snapshot: TaskSnapshot, me: str, kind: str) -> Iterator[Action]:
-    """Yield a to-do entry to vote on a round after the waiting time, unless the validator has already voted."""
+    """Yield a to-do entry for the validator `me` to cast this kind of vote in the round, unless it has done so.
+
+    The entry is due only after the task's waiting time, `patience_s`.
+    """
     if me not in snapshot.voted(kind):
         yield _build_action(snapshot.round, "rounds:Vote", PATIENCE, kind=kind, attempt=snapshot.round.attempt)
 

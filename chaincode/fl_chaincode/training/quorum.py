@@ -1,4 +1,4 @@
-"""The quorum decision on a round's attestations: commit, fix, dispute or wait. Auditors use the same function."""
+"""Decide from a round's attestations whether to commit, retry, dispute or wait. Auditors use the same code."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -12,13 +12,16 @@ COMMIT, FIX, DISPUTE, WAIT = "commit", "fix", "dispute", "wait"
 
 @dataclass(frozen=True)
 class Decision:
-    """The action that rounds:Commit takes.
+    """What rounds:Commit is to do with a sealed round, given its attestations.
 
-    commit: `winners`, at least q, agree on one result and have proven that they summed.
-    fix: no result can reach q, because validators fetched different updates. The included updates are fixed once every
-    validator has listed what it could fetch or is declared silent.
-    dispute: nothing can reach q.
-    wait: undecided.
+    Attributes:
+        kind: one of four outcomes.
+            ``commit``: a quorum of validators agrees on one result, and each has proven that it knew the aggregate.
+            ``fix``: no result can reach the quorum, and validators fetched different updates. The round is retried
+            with those that a quorum could fetch. This waits until all have attested, or a quorum votes not to wait.
+            ``dispute``: no result can reach the quorum, and such a retry is of no use or has been made.
+            ``wait``: the outcome is still open.
+        winners: for ``commit``, the attestations that agree.
     """
 
     kind: Literal["commit", "fix", "dispute", "wait"]
@@ -28,14 +31,17 @@ class Decision:
 def decide(
     round_: Round, attestations: Mapping[str, Attestation], silence_counts: bool, aggregate: str | None
 ) -> Decision:
-    """Decide from a sealed round's attestations whether to commit, retry with fetchable updates, dispute or wait.
+    """Decide from a sealed round's attestations whether to commit it, retry it, mark it as disputed or wait.
+
+    A retry (``fix``) uses only the updates that a quorum of validators could fetch.
 
     Args:
         round_: the round, as `Round.effective` returns it.
         attestations: the attestations of the round's validators, by organisation.
-        silence_counts: whether q votes to close mean that validators without an attestation are no longer awaited.
-        aggregate: the aggregate digest A that the caller names. Attestations whose proof does not open with it are not
-            counted for a commit; but they still count as possible, so that nobody can force a dispute by a false A.
+        silence_counts: whether a quorum has voted to stop waiting for the validators that have not attested.
+        aggregate: the digest of the summed updates, as the caller states it. Only attestations whose proof matches it
+            count towards a commit. The others still count as possible support for their result, so that nobody can
+            force a dispute by stating a false digest.
     """
     current = current_attestations(round_, attestations)
     candidates = [attestation for attestation in current if _is_consistent(round_, attestation)]
@@ -77,7 +83,10 @@ def is_proven(attestation: Attestation, aggregate: str | None) -> bool:
 def fetched_by_quorum(
     round_: Round, digests: Mapping[str, str], attestations: Sequence[Attestation]
 ) -> tuple[str, ...]:
-    """Return the participants whose revealed digest is in at least q of the attestations' fetched lists."""
+    """Return the trainers whose updates a quorum of validators could download, according to their attestations.
+
+    `digests` has the digest of each trainer's revealed update.
+    """
     return tuple(
         participant
         for participant in round_.set or ()
@@ -87,6 +96,9 @@ def fetched_by_quorum(
 
 
 def _is_consistent(round_: Round, attestation: Attestation) -> bool:
-    """Return whether an attestation covers exactly the updates to which its round was restricted, if it was."""
+    """Return whether an attestation includes or rejects exactly the updates in `round_.included`; True if that is None.
+
+    That list is set when validators could not all fetch the same updates, so that the next attempt uses the same ones.
+    """
     covered = tuple(sorted((*attestation.included, *attestation.refused)))
     return round_.included is None or covered == round_.included

@@ -23,7 +23,11 @@ _ORGANISATIONS = re.compile(r'"organisations":[0-9]+')
 
 
 def check(state: KeyReader, task: Task) -> None:
-    """Reject a repeated analysis unless it has the first one's plan and at least three earlier participants."""
+    """Reject a task that repeats an earlier analysis, unless its settings match those of the analysis's first run.
+
+    The first run must have started, and at least three of the task's trainers must have taken part in an earlier run.
+    A task that repeats nothing always passes.
+    """
     if task.series is None:
         return
     first = lookup.task(state, task.series)
@@ -44,16 +48,20 @@ def check(state: KeyReader, task: Task) -> None:
 
 
 def _plan_to_repeat(task: Task) -> tuple[object, ...]:
-    """Return the settings that a repeated analysis must share with the first: all that define its totals.
+    """Return the settings that a repeated analysis must share with its first run: data, purpose, model and `crossing`.
 
-    The number of members is not among them.
+    These define the totals that are computed. The number of organisations is removed from the model's description,
+    because it may change between runs.
     """
     model = (task.model.kind, task.model.loss, _ORGANISATIONS.sub("", task.model.architecture))
     return task.data, task.purpose, model, task.crossing
 
 
 def renewal_status(state: KeyReader, task: Task, joined: Sequence[Masking]) -> Renewal:
-    """Return the latest analysis of the series, and which earlier participants have new patients since then."""
+    """Return which trainers have joined a repeated analysis with new patients, and which without.
+
+    Only trainers that took part in an earlier run count. The result also names the task of the latest run.
+    """
     before = _series_so_far(state, task)
     known = [record for record in joined if record.participant in before.tables]
     renewed = [record.participant for record in known if record.number > before.tables[record.participant]]
@@ -61,7 +69,10 @@ def renewal_status(state: KeyReader, task: Task, joined: Sequence[Masking]) -> R
 
 
 def renew(state: Writer, task: Task, joined: Sequence[Masking]) -> bool:
-    """Return whether a repeated analysis has enough new data to start, and if so record its table versions."""
+    """Return whether enough organisations have new patients for a repeated analysis to start.
+
+    If so, update the `Series` record: this task becomes its latest, and it keeps each trainer's highest data version.
+    """
     if len(renewal_status(state, task, joined).renewed) < MIN_RENEWED:
         return False
     before = _series_so_far(state, task)

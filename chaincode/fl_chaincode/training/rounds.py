@@ -12,7 +12,7 @@ from fl_chaincode.state import Reader, Writer
 
 
 def vote_reason(what: str, text: str) -> dict[str, str]:
-    """Decode the fifth argument of rounds:Vote: ``{"refused":{msp:code}}``."""
+    """Decode the invalid updates that a vote to abort names, with their error codes: ``{"refused":{msp:code}}``."""
     with Fields.of(what, text) as fields:
         return fields.mapping("refused", args.msp_id, args.code)
 

@@ -93,7 +93,7 @@ def _complete_groups(task: Task, eligible: Sequence[str]) -> Groups:
 
 
 def waiting_round(task: Task, electorate: Electorate) -> Round:
-    """Build the first round of a task in the status WAITING, in which it stays until its trainers have joined."""
+    """Build a task's first round with the status WAITING: it selects no trainers until they have joined the task."""
     return Round(
         task=task.id,
         number=1,
@@ -114,9 +114,10 @@ def waiting_round(task: Task, electorate: Electorate) -> Round:
 
 
 def turns_after(before: Round | None) -> dict[str, int]:
-    """Return how often each trainer has been selected up to and including a round, omitting zero counts.
+    """Return how often each trainer has been selected, up to and including the round `before`; omit counts of zero.
 
-    An aborted round counts only for those who failed in it: the others earned nothing, and a re-run asks them again.
+    An aborted round counts only for trainers whose update was missing or invalid through their own fault. The others
+    earned nothing in it, so they keep their place when the round is repeated.
     """
     if before is None:
         return {}
@@ -135,7 +136,11 @@ def order(
     moved: Sequence[str],
     turns: Mapping[str, int] | None = None,
 ) -> list[str]:
-    """Sort trainers for selection: by how often they were selected, then by hash; those that failed come last."""
+    """Return the eligible trainers in the order in which they are selected for a task's j-th model.
+
+    Those selected least often so far (`turns`) come first, and ties are broken pseudo-randomly by `selection_rank`.
+    The trainers in `moved`, whose earlier updates were missing or invalid, come last, in the order given.
+    """
     counts = turns or {}
     ranked = sorted(eligible, key=lambda trainer: (counts.get(trainer, 0), selection_rank(task_id, j, base, trainer)))
     return [trainer for trainer in ranked if trainer not in moved] + [

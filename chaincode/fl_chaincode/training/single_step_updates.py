@@ -25,7 +25,10 @@ PUBLIC_NONCE = "0" * 64
 
 @dataclass(frozen=True)
 class PublishClaim:
-    """The third argument of updates:Publish: ``{"digest","size","num_examples"}``, the last unless it is masked."""
+    """The third argument of updates:Publish, which describes an update's file: ``{"digest","size","num_examples"}``.
+
+    A masked update omits `num_examples`, because its trainer fixed that weight when it joined the task.
+    """
 
     digest: str
     size: int
@@ -46,7 +49,10 @@ def publish_keys(caller: Caller, task_id: str, number: int, _claim: PublishClaim
 
 
 def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: PublishClaim) -> Reveal:
-    """Publish the digest of the caller's update, masked or with `sending: sealed`; one per participant and round."""
+    """Publish the digest of the caller's update in one transaction, without commit and reveal; once per round.
+
+    This is how updates are sent in a task with secure aggregation, or with the setting `sending: sealed`.
+    """
     round_, me = lookup.started_round(state, task_id, number), caller.msp_id
     _check_form(round_, claim)
     stored = state.get(Reveal, task_id, number, me)
@@ -71,7 +77,10 @@ def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: Pub
 
 
 def _check_form(round_: Round, claim: PublishClaim) -> None:
-    """Reject a one-step update in a commit-reveal round, or one that wrongly gives or omits `num_examples`."""
+    """Reject a call of updates:Publish in a commit-reveal round, or if `num_examples` does not fit the round.
+
+    A masked update must omit `num_examples`, and any other update must give it.
+    """
     if not round_.publishes:
         raise FLError("FL-TASK-PLAIN", f"updates of task {round_.task} are plain: commit to one, then reveal it")
     if round_.groups is None and claim.num_examples is None:

@@ -50,11 +50,11 @@ _DECIMALS = fields_of(AggregationSpec, Decimal)
 
 
 def specification(what: str, text: str) -> Task:
-    """Decode and validate a task's specification, the argument of tasks:Create; its sponsor is left empty.
+    """Decode and validate a task's specification, the argument of tasks:Create; `sponsor`, its creator, is left empty.
 
     Raises:
-        FLError: FL-JSON-INVALID, FL-JSON-FIELD or FL-ARGUMENT-INVALID for a form; FL-TASK-SPEC, FL-TASK-QUORUM or
-            FL-TASK-OVERFLOW for values that do not go together.
+        FLError: FL-JSON-INVALID, FL-JSON-FIELD or FL-ARGUMENT-INVALID for malformed JSON or a malformed field;
+            FL-TASK-SPEC, FL-TASK-QUORUM, FL-TASK-OVERFLOW or another FL-TASK code for settings that conflict.
     """
     with Fields.of(what, text) as fields:
         fields.integer("schema", 1, 1)
@@ -126,7 +126,11 @@ def _check_task_consistency(task: Task) -> None:
 
 
 def _check_training(training: TrainingSpec) -> None:
-    """Reject training settings that do not fit the algorithm (`mu`, `v`), or an invalid learning rate decay."""
+    """Reject local training settings that do not go together.
+
+    FedProx needs its proximal weight `mu`, which no other algorithm may have. Only SCAFFOLD may have a version `v`. The
+    learning rate's `decay` must be above 0, and is given together with `decay_every`.
+    """
     if (training.algorithm == FEDPROX) != (training.mu is not None):
         raise FLError("FL-TASK-SPEC", "training.mu belongs to the algorithm fedprox, which needs it")
     if training.v is not None and training.algorithm != SCAFFOLD:
@@ -136,7 +140,10 @@ def _check_training(training: TrainingSpec) -> None:
 
 
 def _check_privacy(task: Task, noise: str) -> None:
-    """Reject noise without a purpose whose privacy budgets it is charged to, or outside the supported range."""
+    """Reject a DP-SGD task that names no purpose, or whose noise multiplier is below 0.01 or at least a million.
+
+    The purpose is needed because each organisation keeps its privacy budgets by purpose.
+    """
     if task.purpose is None:
         raise FLError("FL-TASK-PRIVACY", "a task with noise names its purpose, whose budgets pay for it")
     whole, _, places = noise.partition(".")
@@ -147,7 +154,11 @@ def _check_privacy(task: Task, noise: str) -> None:
 
 
 def _check_masking(task: Task, groups: int) -> None:
-    """Reject masking that could expose a single update, or rules that cannot work on groups' sums."""
+    """Reject secure aggregation settings that could expose a single update, or that conflict with other settings.
+
+    Only the sums of masking groups are visible, so the aggregation rule needs enough groups to compare, and updates
+    cannot be scored by ``leave-one-out``.
+    """
     smallest = len(task.trainers) // groups
     if smallest < MIN_GROUP_SIZE:
         raise _masking_error(f"{groups} groups of {len(task.trainers)} trainers: each needs {MIN_GROUP_SIZE} members")
@@ -190,6 +201,7 @@ def _masking_error(why: str) -> FLError:
 
 
 def _decode_model_spec(fields: Fields) -> ModelSpec:
+    """Decode the field `model` of a task's specification: its architecture, loss and initial weights' digest."""
     with fields:
         return ModelSpec(
             kind=fields.take("kind", args.identifier),
@@ -201,6 +213,7 @@ def _decode_model_spec(fields: Fields) -> ModelSpec:
 
 
 def _decode_training_spec(fields: Fields) -> TrainingSpec:
+    """Decode the field `training` of a task's specification: the settings of each trainer's local training."""
     with fields:
         return TrainingSpec(
             optimizer=fields.take("optimizer", args.name),
@@ -215,6 +228,10 @@ def _decode_training_spec(fields: Fields) -> TrainingSpec:
 
 
 def _decode_server_optimiser_spec(fields: Fields) -> ServerSpec:
+    """Decode the field `server` of a task's specification: the server optimiser, such as FedAdam, and its settings.
+
+    Reject an `epsilon` of 0 if the optimiser could then divide by zero.
+    """
     with fields:
         step = fields.take("step", args.one_of(*STEPS))
         rate = fields.take("learning_rate", _decode_positive_decimal)
@@ -229,15 +246,18 @@ def _decode_server_optimiser_spec(fields: Fields) -> ServerSpec:
 
 
 def _decode_optimiser_setting(fields: Fields, name: str) -> str:
+    """Decode the optimiser setting `name` as decimal text; settings such as momentum must also be below 1."""
     return fields.take(name, _decode_decimal_below_one if name in _FRACTIONS else args.decimal)
 
 
 def _decode_quantisation_spec(fields: Fields) -> QuantisationSpec:
+    """Decode the field `quantisation` of a task's specification: the fixed-point format of updates."""
     with fields:
         return QuantisationSpec(f=fields.integer("f", 0, 52), bound=fields.integer("bound", 1, MAX_BOUND))
 
 
 def _decode_aggregation_spec(fields: Fields) -> AggregationSpec:
+    """Decode the field `aggregation` of a task's specification: the rule that combines updates, and its options."""
     with fields:
         rule = fields.take("rule", args.one_of(*RULES))
         options: dict[str, Any] = {
@@ -252,6 +272,7 @@ def _decode_aggregation_spec(fields: Fields) -> AggregationSpec:
 
 
 def _decode_scoring_spec(fields: Fields) -> ScoringSpec:
+    """Decode the field `scoring` of a task's specification, filling in the default percentages."""
     with fields:
         rule = fields.take("rule", args.one_of(*SCORING))
         cap = fields.integer("cap_percent", 100, 100_000) if "cap_percent" in fields else 200
@@ -263,6 +284,7 @@ def _decode_scoring_spec(fields: Fields) -> ScoringSpec:
 
 
 def _decode_masking_spec(what: str, value: Any) -> MaskingSpec:
+    """Decode the field `masking` of a task's specification: the settings of secure aggregation."""
     with Fields(what, value) as fields:
         return MaskingSpec(
             groups=fields.integer("groups", 1, args.MAX_LIST),
@@ -271,6 +293,7 @@ def _decode_masking_spec(what: str, value: Any) -> MaskingSpec:
 
 
 def _decode_privacy_spec(what: str, value: Any) -> PrivacySpec:
+    """Decode the field `privacy` of a task's specification: the sampling, clipping norm and noise of DP-SGD."""
     with Fields(what, value) as fields:
         return PrivacySpec(
             batches=fields.integer("batches", 1, 1_000_000),
@@ -280,11 +303,13 @@ def _decode_privacy_spec(what: str, value: Any) -> PrivacySpec:
 
 
 def _decode_linked_analysis_spec(what: str, value: Any) -> CrossingSpec:
+    """Decode the field `crossing` of a task's specification, which marks a linked analysis and holds only a version."""
     with Fields(what, value) as fields:
         return CrossingSpec(v=fields.integer("v", 1, 1))
 
 
 def _decode_early_stopping_spec(what: str, value: Any) -> StopSpec:
+    """Decode the field `stop` of a task's specification: the metric, target and patience of early stopping."""
     with Fields(what, value) as fields:
         return StopSpec(
             metric=fields.take("metric", args.name),
@@ -297,6 +322,7 @@ def _decode_early_stopping_spec(what: str, value: Any) -> StopSpec:
 
 
 def _decode_positive_decimal(what: str, value: Any) -> str:
+    """Return a decimal number as the text that was given; reject it unless it is above 0."""
     rate = args.decimal(what, value)
     if _is_zero_decimal(rate):
         raise invalid(what, "above 0")
@@ -304,6 +330,7 @@ def _decode_positive_decimal(what: str, value: Any) -> str:
 
 
 def _decode_decimal_below_one(what: str, value: Any) -> str:
+    """Return a decimal number as the text that was given; reject it unless it is at least 0 and below 1."""
     fraction = args.decimal(what, value)
     if not _is_zero_decimal(fraction.partition(".")[0]):
         raise invalid(what, "below 1")
@@ -311,4 +338,5 @@ def _decode_decimal_below_one(what: str, value: Any) -> str:
 
 
 def _is_zero_decimal(decimal: str) -> bool:
+    """Return whether decimal text, such as "0.00", has no digit other than 0."""
     return not decimal.strip("0.")

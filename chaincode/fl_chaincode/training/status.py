@@ -154,6 +154,7 @@ def _barred_trainers(state: Reader, task: Task, round_: Round) -> tuple[str, ...
 
 
 def _read_revealed_updates(state: Reader, round_: Round) -> dict[str, Revealed]:
+    """Return the digest, size and weight of each update that has been revealed in a round, by trainer."""
     reveals = state.get_many(Reveal, [(round_.task, round_.number, participant) for participant in round_.selected])
     return {
         reveal.participant: Revealed(reveal.digest, reveal.size, reveal.num_examples)
@@ -163,6 +164,7 @@ def _read_revealed_updates(state: Reader, round_: Round) -> dict[str, Revealed]:
 
 
 def _voters_by_kind_and_attempt(state: Reader, round_: Round) -> dict[str, dict[int, list[str]]]:
+    """Return the validators that have voted in a round, by kind of vote (close, abort or settle) and then attempt."""
     votes: dict[str, dict[int, list[str]]] = {}
     for vote in state.scan(Vote, round_.task, round_.number):
         if vote.organisation in round_.validators:

@@ -111,7 +111,7 @@ def check_weight(state: Writer, task: Task, round_: Round, participant: str, wei
 
 
 def check_declared(task: Task, declared: int, participant: str, weight: int) -> None:
-    """Refuse a weight above the declared number of examples times the task's epochs."""
+    """Reject an update whose weight exceeds its trainer's declared number of examples times the task's epochs."""
     max_weight = declared * task.training.epochs
     if weight > max_weight:
         raise FLError(
@@ -131,7 +131,7 @@ def _check_opening(state: Writer, caller: Caller, round_: Round, claim: RevealCl
 
 
 def read(state: Reader, task_id: str, number: int, participant: str) -> SubmittedUpdate:
-    """Return one participant's update of a round, and what it revealed."""
+    """Return a trainer's commitment to its update in a round and, once revealed, its digest, size and weight."""
     lookup.round_record(state, task_id, number)
     update = state.get(Update, task_id, number, participant)
     if update is None:

@@ -34,12 +34,12 @@ def train(
         weights: The initial weights, float32 or float64. They are not modified.
         x: Features `[n, inputs]`.
         y: Labels `[n]`, or `[n, outputs]` for `mean_squared_error`.
-        loss: The name of one of the module's three losses.
+        loss: "binary_crossentropy", "sparse_categorical_crossentropy" or "mean_squared_error".
         rate: The learning rate.
-        batches: Indices of the examples of each step, as `batches_of` draws them.
+        batches: For each step, the indices of the examples in its mini-batch.
         sample_weights: Sample weights `[n]`; None for equal weights.
-        extra_gradient: Given an array's index and its current weights, returns a term to add to their gradient, as
-            for FedProx.
+        extra_gradient: Function that takes an index into `weights` and that array's current values, and returns a term
+            to add to the array's gradient, such as FedProx's proximal term.
     """
     weights = [array.astype(np.float64) for array in weights]
     for batch in batches:
@@ -56,7 +56,7 @@ def train(
 
 
 def batches_of(count: int, size: int, seed: int, epochs: int) -> list[npt.NDArray[np.int64]]:
-    """Return the indices in each mini-batch of `count` examples, for all epochs.
+    """Split `count` examples into shuffled mini-batches of `size`, and return each batch's indices, for all epochs.
 
     Every epoch has its own order, drawn from the seed; its last batch may be short.
     """

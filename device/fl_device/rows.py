@@ -32,7 +32,7 @@ def classify_row(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | 
 
 
 class RecordShape:
-    """What the records of a table look like: how many cells they have, and in which of them numbers or dates.
+    """The layout of a table's typical record: its number of cells, and which columns hold numbers or dates.
 
     Args:
         header: The row with the columns' names.

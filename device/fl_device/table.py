@@ -40,11 +40,13 @@ _MAX_IMPLAUSIBLE_SHARE = 0.05  # Up to this share of a column's numbers may be o
 
 
 class Table:
-    """A machine's complete records.
+    """A device's CSV table, parsed into numeric columns.
+
+    Rows that are not records, or that lack a value which the task requires, are excluded.
 
     Args:
         path: A text file with a table.
-        columns: The column descriptions from the service, with the target last.
+        columns: The column descriptions from the organisation's device service, with the target last.
         decimal: The decimal mark: "point", "comma", or None to detect it.
         encoding: Python's name of the file's encoding; None to detect it.
 
@@ -311,7 +313,13 @@ def _reject_unparsable_cells(
 
 
 def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: str | None) -> str:
-    """Return the file's decimal mark, from the option or from its numbers."""
+    """Return a table's decimal mark, "." or ",", inferring it from the numeric cells unless `decimal` names it.
+
+    `decimal` is "point", "comma" or None.
+
+    Raises:
+        DeviceError: A column's numbers are plausible whether their mark separates decimals or thousands.
+    """
     if decimal is not None:
         return _MARKS[decimal]
     marks = set()

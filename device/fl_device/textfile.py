@@ -90,7 +90,8 @@ def encoding_of(path: Path, known: str = "") -> Encoding | None:
 
     Args:
         path: The file.
-        known: A text with words that the file may contain, such as the schema.
+        known: A text with words that the file probably contains, such as its column names. If the encoding must be
+            guessed, one in which these words appear is preferred.
 
     Raises:
         OSError: The file cannot be read.
@@ -117,7 +118,10 @@ def encoding_of(path: Path, known: str = "") -> Encoding | None:
 
 
 def encoding_warning(guess: str | None) -> str | None:
-    """Return a warning that names the guessed code page, or None if there was no guess."""
+    """Return a warning that a file's encoding had to be guessed, with advice; None if `guess` is None.
+
+    `guess` is Python's name of the guessed encoding.
+    """
     if guess is None:
         return None
     text = f"the file does not say which encoding it has, and is read as {_NAMES[guess]}"

@@ -50,17 +50,20 @@ def begins_totals(word: str) -> bool:
 
 
 class Totals:
-    """Find the rows of totals in a table, one chunk of rows at a time.
+    """Finds a table's summary rows, such as totals and averages, one chunk of rows at a time.
 
-    A row of totals has a label, such as "Total", that no record has as a value. A row with plausible numbers counts
-    only if its other text columns are empty, and its label is either a common label for totals or the text of the cell
-    above plus a word such as "Average". In a row with half of its cells empty or invalid, the label may be any text
-    that begins with a word for totals.
+    A summary row is recognised by its label, a cell such as "Total" whose text is not also a value in ordinary records.
+    What counts as a label depends on the row:
+
+    - In a row with plausible numbers, all other text columns must be empty. The label must be a common one, such as
+      "Subtotal", or repeat the cell above it with a summary word added, such as "North Average" below "North".
+    - In a row in which at least half of the cells are empty or invalid, the label only has to begin with a summary
+      word.
 
     Args:
         records: The first rows below the header, all of one width.
         is_number: Returns whether a cell's normalised text is a number.
-        values: The category levels in the task's data schema, normalised by `heading`.
+        values: The category levels in the task's data schema, normalised by the function `heading`.
     """
 
     def __init__(self, records: Sequence[Row], is_number: Callable[[str], bool], values: Collection[str] = ()) -> None:
@@ -222,8 +225,9 @@ class Totals:
 def _is_total_a_data_value(word: str, cells: Sequence[object], indices: Sequence[int], is_text: bool) -> bool:
     """Return whether "total" or "subtotal" is a data value (as in "total resection"), not a summary row's label.
 
-    The word is a data value if it occurs in two successive rows. In a text column, "subtotal" is also a data value if
-    the text of the cell above it occurs again further down.
+    `indices` are the rows in which the word occurs in the column `cells`. It is a data value if two of these rows are
+    adjacent. In a text column, "subtotal" is also a data value if the value just above it reappears further down,
+    because a real subtotal would have ended that value's group of rows.
     """
     if word not in ("total", "subtotal"):
         return False

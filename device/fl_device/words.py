@@ -43,7 +43,10 @@ def word_of(cell: object) -> str:
 
 
 def without_zeros(word: str) -> str:
-    """Return "1" for "1.0", which programs write for integer columns that have missing values."""
+    """Strip the zero decimals from the text of a whole number, so that "1.0" becomes "1"; leave other text unchanged.
+
+    Programs write "1.0" for an integer if its column has missing values.
+    """
     match = _WHOLE.fullmatch(word)
     return match[1] if match else word
 

@@ -52,7 +52,7 @@ class BlobUnreachableError(BlobStoreError):
 
 
 class BlobRefusedError(BlobUnreachableError):
-    """The store answers, and does not let this organisation read, or delete."""
+    """The blob store responds, but denies this organisation permission to read or delete a blob."""
 
     code = "FL-BLOB-REFUSED"
     remedy = "Ask the organisation whose store it is for the right to read, and check that the credentials are valid."
@@ -113,7 +113,7 @@ class BlobUnavailableError(BlobStoreError):
 
 
 class StoreFullError(BlobStoreError):
-    """There is no room left in the store. Nothing was published and nothing was lost."""
+    """The blob store has no room left. The new blob was not stored, and the existing blobs are intact."""
 
     code = "FL-STORE-FULL"
     remedy = (

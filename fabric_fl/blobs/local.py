@@ -31,11 +31,11 @@ MODE = 0o640
 
 
 class Directory:
-    """A directory of blobs.
+    """A blob store in a local directory, with one file per blob, named by its digest.
 
     Writes are atomic, and are synced to disk before a call returns unless `durable` is false. A file is hashed while it
     is written. Any other process hashes it before the first read, because it could have been modified, and again only
-    if its fingerprint changes.
+    if its inode, size or timestamps change.
     """
 
     def __init__(self, root: Path) -> None:
@@ -62,7 +62,10 @@ class Directory:
         return path
 
     def held(self, digest: str, size: int) -> Path:
-        """Return the path of a blob after verifying its digest. All of a directory's blobs are local already."""
+        """Return the path of a blob after verifying its digest.
+
+        This is the same as the method `path`. The two differ only for a remote store, where `held` never downloads.
+        """
         return self.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
@@ -115,7 +118,7 @@ class Directory:
         return self.receive(digest, [data])
 
     def put_file(self, digest: str, path: Path) -> int | None:
-        """Publish a local file by hard-linking it. Return its size, or None if it cannot be linked.
+        """Add a local file to the store as a hard link. Return its size, or None if it cannot be linked.
 
         Raises:
             BlobCorruptError: The file does not match the digest; nothing was kept.
@@ -136,7 +139,10 @@ class Directory:
         return size
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
-        """Move an already verified file into the store without reading it. Return False if it is on another device."""
+        """Move an already verified file into the store without reading it.
+
+        The result is False if the file is on another filesystem, and so cannot be moved.
+        """
         with self._translate_write_errors():
             self.root.mkdir(parents=True, exist_ok=True)
         with (

@@ -201,9 +201,10 @@ class Remote:
         return size
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
-        """Upload an already verified file as a blob, move it into the local cache, and return True.
+        """Upload an already verified file as a blob, and move it into the local cache.
 
-        If the file cannot be moved there, it is deleted.
+        A file that cannot be moved there is deleted. The result is always True, which tells `BlobStore.adopt` that it
+        need not store the file in another way.
         """
         self._upload_file(digest, path, path.lstat().st_size)
         if not self._copies.adopt(digest, path, durable=False):

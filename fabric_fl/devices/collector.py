@@ -87,8 +87,8 @@ class RoundCollector:
     def capacity(self) -> int:
         """An upper estimate of how many devices can take part in a round.
 
-        It is twice the number of registered devices, or twice the minimum number for a round if that is larger. Each
-        device's weight is limited with it, so that the int64 sum of the weighted updates cannot overflow.
+        It is twice the number of registered devices, or twice the minimum number for a round if that is larger. The cap
+        on a device's weight is chosen so that the int64 sum of this many weighted updates cannot overflow.
         """
         return 2 * max(self.register.number, self.least)
 

@@ -18,7 +18,7 @@ def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[st
 
     Args:
         data: The task's data specification, as text.
-        reading: The organisation's reading options, for the words that mean yes and no.
+        reading: The organisation's settings for reading tables. They say which cell texts mean yes and no.
 
     Raises:
         DataError: Devices cannot read one of the columns.

@@ -28,7 +28,11 @@ _POLL_S = 0.1
 
 
 class DeviceTable(OwnTable):
-    """A synthetic table with the devices' combined histograms. Its rows are not real records."""
+    """Stands in for an organisation's data table if the records are spread over its devices.
+
+    It supplies synthetic rows whose column histograms equal those of all the devices' records combined, so that the
+    data can be summarised. The rows are not real records.
+    """
 
     def __init__(self, collector: RoundCollector, reading: ReadingOptions | None = None) -> None:
         super().__init__(None, reading=reading)

@@ -65,16 +65,16 @@ _MAX_EXAMPLES = 1 << 53  # the largest number that a device may report
 
 @dataclass
 class Round:
-    """One round of work for the devices, with the sums of the updates received so far.
+    """One round in which the devices train or count their records, with the sums of their answers so far.
 
     Attributes:
-        id: The round's ID. It is derived from the work, so it is the same after a restart.
+        id: The round's ID. It is a hash of the round's inputs, so it is the same after a restart.
         task: ID of the task.
         work: The settings of the task that a device needs.
-        model: The model's blob.
-        digest: SHA-256 of the model's blob.
-        size: Number of elements in the model.
-        f: Fraction bits of an update's integers.
+        model: The serialised weights of the model to train.
+        digest: SHA-256 of `model`.
+        size: Number of elements in a device's update.
+        f: Number of fraction bits in an update's fixed-point integers.
         bound: The largest magnitude allowed for these integers.
         weight_cap: The cap on a device's weight, in examples.
         shares: The weight, in examples, of each device whose update was counted.
@@ -271,9 +271,10 @@ class Service:
     def _add_update(
         self, round_: Round, name: str, examples: int, values: np.ndarray[Any, np.dtype[np.int32]]
     ) -> Response:
-        """Add a device's update, weighted by its examples, to the round's running total; return the HTTP response.
+        """Add a device's weighted update to the round's running total, and return the HTTP response.
 
-        The update is not added if it is invalid or a duplicate, if the round has ended, or if the total could overflow.
+        The weight is the device's number of examples, up to the round's cap. The update is not added if it is invalid
+        or a duplicate, if the round has ended, or if the total could overflow.
         """
         if len(values) != round_.size:
             return JSONResponse({"error": f"an update has {4 * round_.size} bytes"}, 413)

@@ -19,8 +19,9 @@ _BLOCK = 1 << 16  # elements at a time, so that no copy is as large as a model
 
 
 class ClippedSums:
-    """Weighted sums of int32 vectors.
+    """Accumulates devices' int32 update vectors, for a weighted mean in which unusually long vectors are clipped.
 
+    It keeps one exact sum for each power-of-two range of L2 norms, so that the clipping limit can be chosen at the end.
     The sum of all weights times the largest magnitude of an element must stay below 2^63.
 
     Args:

@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class Purse(Protocol):
-    """A source of an organisation's unspent token entries."""
+    """An object, such as a ledger client, that lists the unspent token outputs (UTXOs) from which a payment is made."""
 
     def entries(self, msp_id: str) -> tuple[Entry, ...]:
         """Return an organisation's unspent token entries (UTXOs), whose amounts add up to its balance."""
@@ -40,7 +40,7 @@ def pay_from(
 ) -> T:
     """Choose unspent token entries (UTXOs) worth at least `amount`, call `pay` with their IDs, and return its result.
 
-    If a concurrent payment spends one of the entries first, this is retried with other entries.
+    If a concurrent payment spends one of the entries first, nothing is paid, and this is retried with other entries.
 
     Args:
         purse: The object that lists an organisation's unspent entries, such as a ledger client.

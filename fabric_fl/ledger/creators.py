@@ -29,7 +29,9 @@ class Creator:
 
 @dataclass(frozen=True)
 class SignedCall:
-    """The call that an organisation signed. Dishonest endorsers may have written something different.
+    """A chaincode call exactly as an organisation signed it, and that organisation's MSP ID.
+
+    The ledger record that the transaction wrote can differ from the call if the endorsers were dishonest.
 
     Attributes:
         arguments: The function and its arguments.

@@ -29,13 +29,13 @@ _MERSENNE = (521, 1279, 4423, 11213, 44497, 110503, 216091)  # 2^n - 1 is a prim
 
 @dataclass(frozen=True)
 class ExposedUpdate:
-    """A member whose update follows from the sums of several tasks.
+    """A member whose update can be computed by subtracting the aggregates of several secure aggregation tasks.
 
     Attributes:
         member: The member whose update is exposed.
-        to: The only member that can compute it, by subtracting its own update; None if anyone can.
-        tasks: The IDs of the tasks whose sums expose it, starting with the task being checked.
-        is_approximate: Whether only an approximation follows, because these tasks train from different models.
+        to: The only member that can compute the update, by also subtracting its own; None if anyone can.
+        tasks: The IDs of the tasks whose aggregates expose the update, starting with the task being checked.
+        is_approximate: Whether the update can only be estimated, because these tasks train from different models.
     """
 
     member: str
@@ -50,7 +50,7 @@ class ExposedUpdate:
 
 
 class ExposureError(FabricFLError):
-    """A masked task, combined with other tasks, would expose a member's update."""
+    """Subtracting the aggregates of several secure aggregation tasks would reveal a single member's update."""
 
     code = "FL-MASK-SHOWN"
 
@@ -128,10 +128,11 @@ def exposed_updates(
 
 
 def exposures_to_accept(task: Task, exposures: Sequence[ExposedUpdate], member: str) -> tuple[ExposedUpdate, ...]:
-    """Select the privacy risks to which a member must consent before it joins a secure aggregation task.
+    """Return the exposures of updates to which a member must consent before it joins a secure aggregation task.
 
     `exposures` lists the organisations whose updates could be computed by subtracting other tasks' aggregates from this
-    task's. The result keeps the entries about `member` itself, and about organisations that do not train in this task.
+    task's. The member must consent to the exposure of its own update, and to that of organisations that do not train in
+    this task. The task's other trainers consent for themselves.
     """
     return tuple(case for case in exposures if case.member == member or case.member not in task.trainers)
 
@@ -145,7 +146,8 @@ def safe_trainers_hint(
 ) -> str:
     """Return advice on which trainers to choose so that a secure aggregation task allows no differencing attack.
 
-    The advice is to reuse the trainers of one of the `others` if that is safe, and otherwise a general hint.
+    `others` are the other secure aggregation tasks, and `exposures` the attacks that they allow together with `task`.
+    The advice is to reuse the trainers of a task involved in those attacks if that is safe, or else a general hint.
     """
     involved = {name for case in exposures for name in case.tasks}
     for other in reversed(others):
@@ -162,9 +164,10 @@ def safe_trainers_hint(
 
 
 def _exposures_from_sums(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
-    """Yield the members' updates that linear algebra can recover from the sums that secure aggregation tasks publish.
+    """Yield the members' updates that can be solved for from the sums published by `task` and the tasks in `others`.
 
-    Only attacks in which a sum of `task` can play a part are reported, not those that involve only the `others`.
+    Each of these secure aggregation tasks publishes weighted sums of its members' updates. An update is yielded only if
+    a sum of `task` can take part in the solution.
     """
     tasks = (task, *others)
     sums = dict(zip((task.id for task in tasks), _reduced_sums(tasks, weights), strict=True))
@@ -182,8 +185,8 @@ def _exposures_from_sums(task: Task, others: Sequence[Task], weights: Weights) -
 def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[tuple[str, ...]]:
     """Yield the trios of members in which two could collude to compute the third's update.
 
-    They would combine their own updates with the sums that these secure aggregation tasks publish. A trio whose three
-    updates are already summed as a group by themselves is omitted.
+    They would combine their own updates with the sums that these secure aggregation tasks publish. A trio is omitted if
+    a task already publishes the sum of exactly these three members' updates.
     """
     groups = [group for each in _reduced_sums((task, *others), weights) for group in each]
     members = sorted({member for group in groups for member, _ in group})
@@ -199,9 +202,9 @@ def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Ite
 def _reduced_sums(tasks: Sequence[Task], weights: Weights) -> Iterator[list[_Group]]:
     """Yield, for each secure aggregation task, its weighted sums of updates as tuples of (member, integer weight).
 
-    A task has one sum for each group of members that are aggregated together. The weights are divided by their common
-    divisors, because dividing one sum by a number, or one member's weight in all sums, does not change which updates
-    can be solved for.
+    A task has one sum for each group of members that are aggregated together. To keep the integers small, common
+    factors are removed from each member's weights across all tasks, and then from the weights within each sum. Neither
+    step changes which updates can be solved for.
     """
     joined: dict[str, Counter[int]] = {}
     for task in tasks:
@@ -226,17 +229,23 @@ def _reduced_sums(tasks: Sequence[Task], weights: Weights) -> Iterator[list[_Gro
 
 @dataclass
 class _Row:
-    """A linear combination of known sums, with its coefficient for each member and for each group in the basis."""
+    """A row of the Gaussian elimination: a linear combination of the sums that secure aggregation publishes.
+
+    Attributes:
+        members: The coefficient of each member's update in the combination.
+        groups: The multiple of each linearly independent sum from which the combination is made.
+    """
 
     members: list[int]
     groups: list[int]
 
 
 class _Elimination:
-    """Exact Gaussian elimination over the groups' sums, to find the updates that they determine.
+    """Exact Gaussian elimination that finds which members' updates can be solved for from secure aggregation's output.
 
-    It computes modulo a prime above every possible determinant (Hadamard's bound), so a value is zero here exactly if
-    it is zero over the rationals.
+    Secure aggregation publishes one weighted sum of updates for each group of members, and each sum is one equation.
+    The arithmetic is modulo a prime above every possible determinant (Hadamard's bound), so a value is zero here
+    exactly if it is zero over the rationals.
     """
 
     def __init__(self, members: Sequence[str], groups: Iterable[_Group]) -> None:
@@ -253,7 +262,10 @@ class _Elimination:
             self._add_equation(group)
 
     def _add_equation(self, group: _Group) -> None:
-        """Add a masking group's weighted sum to the linear system, keeping the system in reduced row echelon form."""
+        """Add the equation for one published sum of updates, keeping the linear system in reduced row echelon form.
+
+        `group` lists the sum's terms as (member, weight).
+        """
         prime, size = self.prime, len(self.members)
         mine = {self.places[member]: times for member, times in group}
         known = [(self.rows[place], times) for place, times in mine.items() if place in self.rows]
@@ -279,9 +291,10 @@ class _Elimination:
         self.basis.append(group)
 
     def joined(self, group: _Group) -> int:
-        """Return a label that is equal for groups of members whose sums of updates are linearly dependent.
+        """Return an ID for the set of published sums to which one group's sum of updates is tied by linear dependence.
 
-        Sums with the same label are connected by linear equations, so an attacker could use one in place of another.
+        If several sums are linearly dependent, they get the same ID: an attacker could compute any one of them from the
+        others.
         """
         return self._union_find_root(self.parts[group][0])
 
@@ -315,7 +328,11 @@ class _Elimination:
                         )
 
     def _groups_isolating_pair(self, place: int, lead: int, other: int, factor: int) -> list[_Group]:
-        """Return the masking groups whose sums combine linearly to cancel the updates of all but two given members."""
+        """Return the groups whose published sums can be combined into an equation in only two members' updates.
+
+        `place` and `other` are the two members' indices. `lead` and `factor` are the first non-zero coefficients of a
+        free variable in their pivot rows, or 0 for a member that has no pivot row.
+        """
         if not lead or not factor:  # one of them has no pivot row, so the other's row holds just these two
             return self._groups_with_nonzero_coefficient(self.rows[place if lead else other].groups)
         row = _Row(list(self.rows[place].members), list(self.rows[place].groups))

@@ -21,9 +21,10 @@ from fabric_fl._text import listed as listed
 
 
 class Sentence(str):
-    """A string that records which of its parts are MSP IDs, so that `named` can replace them.
+    """A string that records which of its parts are MSP IDs, so that they can later be replaced by display names.
 
-    Concatenation with + or `joined` keeps that record. An f-string loses it.
+    The function `named` does the replacing. Concatenation with + or with the function `joined` keeps track of the
+    parts, but an f-string returns a plain string.
     """
 
     __slots__ = ("parts",)
@@ -44,7 +45,10 @@ class Sentence(str):
 
 
 def joined(between: str, texts: Iterable[str]) -> Sentence:
-    """Join texts with a separator into a `Sentence`, a string that remembers which of its parts are MSP IDs."""
+    """Join texts with the separator `between`, keeping track of which parts are MSP IDs.
+
+    The result is a `Sentence`, a string in which the IDs can later be replaced by the organisations' display names.
+    """
     parts: list[tuple[str, bool]] = []
     for text in texts:
         if parts and between:
@@ -54,12 +58,18 @@ def joined(between: str, texts: Iterable[str]) -> Sentence:
 
 
 def called(msp_id: str) -> Sentence:
-    """Wrap an MSP ID in a `Sentence`, a string in which `named` can later insert the organisation's display name."""
+    """Return an MSP ID as a string that is marked for later replacement by the organisation's display name.
+
+    The function `named` does the replacing.
+    """
     return Sentence(msp_id, [(msp_id, True)])
 
 
 def organisations(msp_ids: Iterable[str], between: str = ", ") -> Sentence:
-    """Join MSP IDs into a string such as "Org1MSP, Org2MSP", in which `named` can later insert display names."""
+    """Join MSP IDs into a string such as "Org1MSP, Org2MSP", marked for later replacement by display names.
+
+    The function `named` does the replacing.
+    """
     return joined(between, map(called, msp_ids))
 
 

@@ -38,12 +38,12 @@ from fl_chaincode.records import Masking, Model, Task
 
 
 class MaskedTasks:
-    """The masked tasks on a ledger, with the checks for updates that their sums would expose.
+    """A ledger's secure aggregation tasks, with checks for whether subtracting their aggregates reveals an update.
 
     Args:
         ledger: The ledger client, which is only read.
-        tasks: The tasks to consider; by default, those that `masked_tasks` returns.
-        same_populations: IDs of other populations that share patients with the task being checked.
+        tasks: The tasks to consider; by default, all those on the ledger that may publish sums of updates.
+        same_populations: IDs of other study populations that share patients with the task being checked.
     """
 
     def __init__(

@@ -80,7 +80,7 @@ class MemoryLedger:
 
 
 class MemoryContract:
-    """The contract as one caller's client sees it."""
+    """A contract client that sends one caller's calls to an in-memory ledger instead of a Fabric peer."""
 
     def __init__(self, ledger: MemoryLedger, caller: Caller) -> None:
         self._ledger = ledger

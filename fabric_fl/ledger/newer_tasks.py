@@ -16,7 +16,7 @@ from fl_chaincode.training.spec_parser import specification
 
 @dataclass(frozen=True)
 class NewerTask(Task):
-    """A task from a newer version, reduced to the fields that this version knows.
+    """A task that a newer fabric-fl created, reduced to the fields that the installed fabric-fl knows.
 
     Attributes:
         unknown: The names of the dropped fields, such as `training.warmup`.

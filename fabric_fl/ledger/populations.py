@@ -50,7 +50,12 @@ def may_share_people(task: Task, other: Task, same_populations: Collection[str] 
 
 @dataclass(frozen=True)
 class _Subject:
-    """A task's population, and for each of its columns whether it is a number or the outcome."""
+    """The parts of a task's data schema that show which people it may be about.
+
+    Attributes:
+        population: The study population that the task names, if any.
+        columns: For each column's name, whether the column is numeric or is the outcome.
+    """
 
     population: Population | None
     columns: Mapping[str, bool]

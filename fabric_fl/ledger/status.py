@@ -96,19 +96,22 @@ class TaskStatus(Answer):
 
     Attributes:
         model: The newest committed model; the initial one before the first commit.
-        round: The newest round, with its effective status, attempt and set.
+        round: The newest round. It is shown as closed to updates, in its first attempt at aggregation, as soon as all
+            selected trainers have submitted, even if the stored record still says that it is open.
         submitted: The trainers that have submitted an update, sorted.
         absent: The trainers that have not joined yet, if the task requires joining.
-        reveals: The revealed updates, by participant.
-        votes: The voting organisations, by kind of vote and attempt.
-        attestations: The attestations of any attempt, by organisation.
-        unsettled: Committed rounds that have not been paid yet, ascending.
+        reveals: The updates whose hash commitments have been opened, by the trainer's MSP ID.
+        votes: The validators that have voted, by the kind of vote and then by the attempt at aggregating the round.
+        attestations: The aggregation result that each validator has reported, in whichever attempt, by MSP ID.
+        unsettled: The committed rounds whose rewards have not been paid yet, oldest first.
         state: created (nobody has submitted yet), running, finished or cancelled.
         cancel_wanted_by: The organisations that have asked to cancel the task.
         cancelled: Whether those requests suffice, so that the task ends with the current round.
-        actions: The calls that are due from the caller's organisation.
-        exchange: The progress of an open round's message exchanges; None if it has none.
-        renewal: The organisations with new patients for a repeated analysis; None unless the task waits for them.
+        actions: The contract calls that are due from the caller's organisation.
+        exchange: In vertical federated learning, how far the parties have got with the messages that they exchange in
+            the open round; otherwise None.
+        renewal: For a repeated analysis that cannot start until enough organisations have new patients, which of them
+            have new patients and which do not; otherwise None.
     """
 
     task: Task

@@ -21,18 +21,24 @@ _Table = tuple[str, str]
 
 @dataclass(frozen=True)
 class TableVersions:
-    """The table versions with which members have joined tasks.
+    """The version of its data table that each member uses in each secure aggregation task.
+
+    A member's table gets the next version number when enough new patients have been added to it.
 
     Attributes:
-        numbers: The version by (task, member). A member that has not joined yet is assumed to bring its newest table,
-            or a new one to a repeated analysis, which does not start until three members have one.
+        numbers: The version number by (task ID, member). A member that has not joined a task yet is assumed to use its
+            newest version. In a repeated analysis it is assumed to use a new version, because such a task does not
+            start until three members have new versions.
     """
 
     numbers: Mapping[tuple[str, str], int]
 
     @classmethod
     def of(cls, records: Iterable[Masking]) -> TableVersions:
-        """Build the mapping from (task, member) to the version number of the data table used, from join records."""
+        """Collect the version of each member's data table in each task, from the ledger's `Masking` records.
+
+        A member writes such a record when it joins a secure aggregation task.
+        """
         return cls({(record.task, record.participant): record.number for record in records})
 
     def without(self, task: str) -> TableVersions:
@@ -40,11 +46,11 @@ class TableVersions:
         return TableVersions({key: number for key, number in self.numbers.items() if key[0] != task})
 
     def remaining_exposures(self, cases: Iterable[ExposedUpdate], tasks: Sequence[Task]) -> tuple[ExposedUpdate, ...]:
-        """Filter the suspected differencing attacks in `cases`, keeping those that work despite changes in the data.
+        """Return those of the exposed updates in `cases` that can still be computed although the data have changed.
 
-        An organisation may have added patients to its table between two tasks. Its totals then differ, and no longer
-        cancel when an attacker subtracts one task's aggregate from the other's. Each case that is kept names the
-        member that could carry out the attack, unless anyone could.
+        An organisation may have added patients to its table between two tasks. Its contributions to the two aggregates
+        then differ, and no longer cancel when an attacker subtracts one aggregate from the other. In each result, `to`
+        is a member that could compute the update, or None if anyone could.
         """
         sums = self._tables_in_each_sum(tasks)
         several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})
@@ -67,10 +73,10 @@ class TableVersions:
         return any(_can_isolate_member(sums, member, set(three) - {member}) for member in three)
 
     def _tables_in_each_sum(self, tasks: Sequence[Task]) -> list[frozenset[_Table]]:
-        """Return, for each distinct sum that these secure aggregation tasks publish, whose data it adds up.
+        """Return the contributors to each distinct sum of updates that these secure aggregation tasks publish.
 
-        Each sum is a set of (MSP ID, version of that organisation's data table). The version changes when the
-        organisation has added enough new patients.
+        A sum's contributors are a set of (MSP ID, version of that organisation's data table). An organisation's table
+        gets a new version when enough new patients have been added to it.
         """
         newest: dict[str, int] = {}
         names = {task.id for task in tasks}

@@ -55,7 +55,7 @@ class LedgerRefused(FabricFLError):  # noqa: N818 -- what happened; nothing is w
 
 
 class LedgerFormatError(FabricFLError):
-    """An answer of the contract cannot be read by this version."""
+    """The installed fabric-fl cannot parse a response of the contract, usually because the contract is newer."""
 
     code = "FL-LEDGER-FORMAT"
     remedy = "The contract is newer than this program: upgrade the program."

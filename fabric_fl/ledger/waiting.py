@@ -31,10 +31,12 @@ _STILL_NEEDED = ("", "a third organisation is", "two more organisations are", "t
 
 @dataclass(frozen=True)
 class Wait:
-    """A step that a round is waiting for, and the organisations from which it is due.
+    """A step that a round is waiting for, and the organisations that have yet to do it.
 
     Attributes:
-        what: join, patients, selection, update, exchange, reveal or result.
+        what: The step: "join" (join the task), "patients" (add new patients for a repeated analysis), "selection"
+            (become selectable as a trainer), "update" (submit an update), "exchange" (send a message in vertical
+            federated learning), "reveal" (open the commitment to an update) or "result" (recompute the aggregate).
         organisations: The MSP IDs of the awaited organisations.
     """
 
@@ -48,7 +50,10 @@ class Wait:
 
 @dataclass(frozen=True)
 class Standstill(Wait):
-    """A wait that no organisation can end by starting its job. This base class means too few selectable trainers."""
+    """The state of a task that cannot go on even if every organisation runs its job.
+
+    This class itself means that too few trainers can be selected for a round. Subclasses stand for other causes.
+    """
 
     def __str__(self) -> str:
         return self.sentence
@@ -72,11 +77,13 @@ class Stopped(Standstill):
 
 @dataclass(frozen=True)
 class NewPatients(Standstill):
-    """The wait of a repeated analysis until three of its earlier organisations have new patients.
+    """The state of a repeated analysis that cannot start until three organisations have enough new patients.
+
+    Only organisations that took part in an earlier run of the analysis count.
 
     Attributes:
         renewed: The organisations that already have enough new patients.
-        last: The ID of the latest analysis so far.
+        last: The task ID of the analysis's most recent run.
         least: The number of new patients that each organisation needs.
     """
 
@@ -86,9 +93,10 @@ class NewPatients(Standstill):
 
     @property
     def sentence(self) -> Sentence:
-        """The status text for an analysis that cannot be repeated until three organisations have enough new patients.
+        """The status text, shown after the task's name, for a repeated analysis that is waiting for new patients.
 
-        It names the organisations that have them, and says how many more are needed. It is shown after the task's name.
+        The text names the organisations that already have enough new patients, and says how many more organisations are
+        needed to reach three.
         """
         patients = f"{in_words(self.least)} new patients"
         have = "has" if len(self.renewed) == 1 else "have"
@@ -98,7 +106,10 @@ class NewPatients(Standstill):
 
 
 def waits(status: TaskStatus) -> tuple[Wait, ...]:
-    """Return the step and the organisations that a task's current round is waiting for, or () if there are none."""
+    """Return what a task's current round is waiting for, as a tuple with one `Wait`, or () if it waits for nobody.
+
+    The `Wait` names the pending step, such as joining or submitting an update, and the organisations it is due from.
+    """
     round_ = status.round
     if status.finished or round_.final:
         return ()

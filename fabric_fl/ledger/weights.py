@@ -12,11 +12,13 @@ UNEQUAL = 3
 
 
 class Weights:
-    """The weights with which the trainers of a task have joined. They never change, so they are read once.
+    """Looks up the aggregation weights that a secure aggregation task's trainers declared when they joined it.
+
+    The weights never change, so they are read from the ledger only once.
 
     Args:
-        ledger: the ledger client, which is only read.
-        task: the task's id.
+        ledger: The ledger client, which is only read.
+        task: The task's ID.
     """
 
     def __init__(self, ledger: FLLedger, task: str) -> None:
@@ -38,7 +40,11 @@ class Weights:
 
 
 def unequal_weights_warning(weights: Mapping[str, int]) -> str | None:
-    """Return a warning if one member so outweighs another that the group's sum reveals much of its update."""
+    """Return a warning if one member's weight so dominates a secure aggregation sum that its update is barely hidden.
+
+    `weights` has the aggregation weight of each member in the sum. The result is None unless the largest weight is more
+    than three times the smallest. Above that ratio, the sum reveals much of the heaviest member's update.
+    """
     heaviest = max(sorted(weights), key=lambda member: weights[member])
     if weights[heaviest] <= UNEQUAL * min(weights.values()):
         return None

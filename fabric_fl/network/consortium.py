@@ -61,7 +61,11 @@ class Organisation:
 
 @dataclass(frozen=True)
 class Batch:
-    """When the orderer cuts a block. 0 ms means: as soon as the committer is idle."""
+    """The size and time limits at which the orderer cuts a block.
+
+    With a `timeout_ms` of 0, devnet (the built-in stand-in for Fabric) cuts a block as soon as it has committed the
+    previous ones. Fabric's orderer cannot do that, and gets a timeout of 10 ms instead.
+    """
 
     max_messages: int = 500
     max_bytes: int = 99 * 1024 * 1024

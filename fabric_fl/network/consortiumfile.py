@@ -88,7 +88,7 @@ def _parse_consortium(document: Field) -> Consortium:
 
 
 class _Addresses:
-    """Parses addresses, and rejects one that another field already uses."""
+    """Parses the host:port entries of one consortium.yaml, and rejects an address that occurs twice in the file."""
 
     def __init__(self) -> None:
         self._seen: dict[Address, str] = {}

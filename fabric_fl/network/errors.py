@@ -27,47 +27,67 @@ class NetworkError(FabricFLError):
 
 
 class ConsortiumError(NetworkError):
+    """The consortium.yaml file, or a command-line option that refers to its contents, is invalid."""
+
     code = "FL-NETWORK-CONSORTIUM"
     remedy = "Correct that line; network/consortium.yaml in the repository is a complete example."
 
 
 class EngineError(NetworkError):
+    """Fabric or devnet, its built-in stand-in, is not available here or cannot run the requested network."""
+
     code = "FL-NETWORK-ENGINE"
     remedy = "ENGINE=devnet starts the embedded ledger, which needs nothing."
 
 
 class DockerError(EngineError):
+    """Docker or Docker Compose is missing or does not respond, or a Docker command failed."""
+
     code = "FL-NETWORK-DOCKER"
     remedy = "Start Docker (its Compose plugin is needed too), or leave FABRIC_RUNTIME out to run without containers."
 
 
 class PortTakenError(NetworkError):
+    """Another process already listens on a port that the network needs."""
+
     code = "FL-NETWORK-PORT"
 
 
 class NetworkChangedError(NetworkError):
+    """The directory already holds a network that cannot be changed to the requested settings."""
+
     code = "FL-NETWORK-CHANGED"
     remedy = "Use the settings with which this network was started, or choose another --home for a new one."
 
 
 class NoNetworkError(NetworkError):
+    """There is no network in the given directory, or the network has no process or log of the given name."""
+
     code = "FL-NETWORK-NONE"
     remedy = "Start one with `fabric-fl network up`, or pass its folder with --home."
 
 
 class ExchangeError(NetworkError):
+    """The certificates or genesis block that members' machines send each other cannot be exported or imported."""
+
     code = "FL-NETWORK-EXCHANGE"
     remedy = "Ask the sender to run `fabric-fl network share FILE` again."
 
 
 class InvitationError(NetworkError):
+    """An invitation, a join request or a proposal to admit or dismiss an organisation is invalid or cannot be used."""
+
     code = "FL-NETWORK-INVITATION"
     remedy = "Ask the sender for the file again, and compare the six words by phone."
 
 
 class OthersAwaitedError(NetworkError):
+    """The network cannot start until certificates or the genesis block from other members' machines are imported."""
+
     code = "FL-NETWORK-OTHERS"
 
 
 class NotReadyError(NetworkError):
+    """A network's process cannot start or be reached, or a step in starting the network did not succeed in time."""
+
     code = "FL-NETWORK-NOT-READY"

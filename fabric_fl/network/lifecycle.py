@@ -90,7 +90,8 @@ def up(
         timeout_s: Seconds to wait until endorsement works through all local gateways.
         here: The organisations whose nodes run on this machine, if the network spans several machines. If empty, the
             list of the last start applies, or all organisations for a new network.
-        any_ports: Whether a port that is in use may be replaced by a free one. Ports of earlier starts are kept.
+        any_ports: Whether a port that is in use may be replaced by a free one. Ports of earlier starts are kept,
+            and so are all ports of a network that spans several machines.
 
     Raises:
         EngineError: The engine cannot run this network.

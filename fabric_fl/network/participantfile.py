@@ -22,9 +22,9 @@ _SEPARATORS = re.compile(r"[\s:,]*")
 def write_participant_files(home: Home, plan: Plan, notify: Callable[[str], None] = lambda _: None) -> None:
     """Create each local organisation's participant.json, or add new members' blob stores to an existing one.
 
-    The file names the organisation's own blob store and the other members' stores. The own store is the bucket that
-    consortium.yaml gives for the organisation, or else the folder `blobs`. Relative paths are relative to the file. The
-    other settings in an existing file are left unchanged.
+    The file names the organisation's own blob store and the other members' stores. An organisation keeps its blobs in
+    the bucket that consortium.yaml gives for it, or else in the folder `blobs`. Relative paths are relative to the
+    file. The other settings in an existing file are left unchanged.
 
     Args:
         home: The network's directory.

@@ -18,7 +18,7 @@ _SCHEMA = 1
 
 @dataclass(frozen=True)
 class ExternalChaincode:
-    """A chaincode process that somebody else runs, for one organisation."""
+    """The address of an organisation's chaincode server that the operator starts separately from `network up`."""
 
     name: str
     organisation: str
@@ -107,7 +107,9 @@ def resolve_ports(home: Home, requested: Plan) -> Plan:
 def _can_become(known: Plan, requested: Plan) -> bool:
     """Return whether an existing network with the settings `known` can be changed to the `requested` settings.
 
-    Only Fabric's version may change, peers may be added, and some kinds of network may gain or lose members.
+    The allowed changes are another Fabric version, additional peers, and these changes of membership. A network that
+    spans several machines may gain members, and lose those that run on other machines. Devnet, the built-in stand-in
+    for Fabric, may gain members if it keeps its ledger on disk.
     """
     before = {organisation.name: organisation for organisation in known.consortium.organisations}
     now = {organisation.name: organisation for organisation in requested.consortium.organisations}
@@ -130,7 +132,10 @@ def _can_become(known: Plan, requested: Plan) -> bool:
 
 
 def _with_added_peers(organisation: Organisation, peers: tuple[Address, ...]) -> Organisation:
-    """Return a copy of an organisation with more peers: its existing ones, then the surplus entries of `peers`."""
+    """Return a copy of an organisation whose list of peers is extended to the length of `peers`.
+
+    The existing peers keep their addresses. Only the added peers take theirs from the end of `peers`.
+    """
     return dataclasses.replace(organisation, peers=organisation.peers + peers[len(organisation.peers) :])
 
 

@@ -53,7 +53,7 @@ class Call:
 
 @dataclass(frozen=True)
 class CopiedBlock:
-    """The parts of a block that the mirror stores.
+    """The parts of a Fabric block that are stored in the local SQLite copy of the ledger.
 
     Attributes:
         hash: The hash of the block's header.

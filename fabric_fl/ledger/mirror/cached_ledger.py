@@ -129,7 +129,7 @@ class _FollowedContract:
 
 
 class _Events:
-    """A stream of chaincode events that reports the ledger's height at each event."""
+    """Wraps a stream of chaincode events, and reports the block height at each event to the callback `hear`."""
 
     def __init__(self, events: Any, hear: Callable[[int], None]) -> None:
         self._events, self._hear = events, hear

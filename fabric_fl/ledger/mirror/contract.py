@@ -18,7 +18,10 @@ from fl_chaincode.state import Entries, Modifications, key_range
 
 
 class MirrorState:
-    """A snapshot of the mirror as the contract's world state (`fl_chaincode.state.State`). Writes are discarded."""
+    """The chaincode's world state (`fl_chaincode.state.State`), read from a snapshot of the local ledger copy.
+
+    Writes are discarded.
+    """
 
     def __init__(self, reading: Snapshot) -> None:
         self._reading = reading
@@ -47,7 +50,10 @@ class MirrorState:
 
 
 class _KnownState(MirrorState):
-    """The copy's records without fields that a newer contract added. This program's contract would reject those."""
+    """The world state in the local ledger copy, without the record fields that a newer chaincode version has added.
+
+    The chaincode in the installed fabric-fl would reject a record with a field that it does not know.
+    """
 
     def get(self, key: str) -> bytes | None:
         """Return a key's record without the fields that only a newer contract knows, or None if it has no record."""
@@ -66,11 +72,11 @@ class _KnownState(MirrorState):
 
 
 class MirrorContract:
-    """The contract over the copy, in the name of one caller. It answers queries and writes nothing.
+    """Runs the chaincode on the local SQLite copy of the ledger, as one caller. It answers queries and writes nothing.
 
     Args:
-        mirror: The mirror, or a snapshot of it if several queries must be consistent.
-        caller: The identity in whose name the contract runs.
+        mirror: The local copy of the ledger, or a snapshot of it if several queries must be consistent.
+        caller: The identity that the chaincode sees as its caller.
     """
 
     def __init__(self, mirror: Mirror | Snapshot, caller: Caller) -> None:
@@ -145,7 +151,7 @@ def mirrored_ledger(mirror: Mirror | Snapshot, caller: Caller | None = None) -> 
     """Return a read-only ledger client that answers from the local SQLite copy instead of a peer.
 
     Args:
-        mirror: The mirror, or a snapshot of it.
+        mirror: The local copy of the ledger, or a snapshot of it.
         caller: The caller's identity; needed only for queries that depend on it, such as `status` and `todo`.
     """
     caller = caller or Caller("")

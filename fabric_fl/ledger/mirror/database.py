@@ -40,7 +40,7 @@ MEDIAN = ""
 
 
 class Snapshot:
-    """A consistent read of the mirror, within one SQLite transaction."""
+    """A consistent, read-only view of the local SQLite copy of the ledger, within one database transaction."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._connection = connection
@@ -184,7 +184,7 @@ class Mirror:
 
 
 class ForeignBlock(ValueError):  # noqa: N818 -- what it is
-    """A block of another chain than the one that was copied."""
+    """A block from the peer does not belong to the blockchain that the local ledger copy was built from."""
 
 
 def _drop_and_recreate_tables(connection: sqlite3.Connection) -> None:

@@ -36,11 +36,11 @@ class Blocks(Protocol):
 
 @dataclass(frozen=True)
 class MirrorProgress:
-    """The mirror's progress in following the ledger.
+    """How far the local SQLite copy of the ledger has caught up with the peer, and any error that holds it back.
 
     Attributes:
         height: The number of blocks copied.
-        behind: The number of blocks missing when the ledger's height was last read; 0 if the mirror is complete.
+        behind: The number of blocks missing when the ledger's height was last read; 0 if the copy is complete.
         problem: The reason why no blocks are arriving; "" if there is none.
         remedy: The remedy for the problem; "" if none is known.
         since: The time at which `problem` last changed, in seconds since 1970.
@@ -54,14 +54,15 @@ class MirrorProgress:
 
 
 class Follower:
-    """Copy a channel's blocks to the mirror in a background thread, until closed.
+    """Copies a channel's blocks to the local SQLite copy of the ledger in a background thread, until it is closed.
 
     Args:
         network: The channel.
         chaincode: The contract's name.
-        mirror: The mirror to write to.
-        changed: Called, in that thread, after each block and whenever `following` has changed.
-        is_quiet: Whether to log neither calls nor outages, for a reader that does not depend on the copy.
+        mirror: The local copy of the ledger to write to.
+        changed: Called in the background thread with the copy's progress (block height, lag and any error), after each
+            block and whenever the progress changes otherwise.
+        is_quiet: Whether to log neither contract calls nor outages. This suits a caller that can do without the copy.
     """
 
     def __init__(

@@ -38,7 +38,10 @@ def _cache_of(_task: str) -> dict[str, tuple[bytes, Any]]:
 
 
 class _CachingReader(Reader):
-    """A query's reader that decodes a record once, and ignores the fields that only a newer contract knows."""
+    """Reads ledger records for a chaincode query, and reuses decoded records whose bytes have not changed.
+
+    It ignores the fields that only a newer contract knows.
+    """
 
     def __init__(self, state: State, cache: dict[str, tuple[bytes, Any]]) -> None:
         super().__init__(state)

@@ -110,10 +110,10 @@ def _remedy_for(other: Organisation, answering: Collection[str]) -> str:
 
 
 def check_raft_quorum(metrics: Mapping[str, Mapping[str, float]], home: Home) -> list[Finding]:
-    """Find orderers that have no leader, or know that other orderers are missing.
+    """Return a finding for each Raft orderer that has no leader, or reports that some of the cluster is inactive.
 
     Args:
-        metrics: Metrics by orderer name, as `orderers` returns them.
+        metrics: Each orderer's Prometheus metrics, by the orderer's name.
         home: The network's directory.
     """
     findings = []

@@ -169,10 +169,11 @@ def _parse_bundle(content: bytes) -> dict[str, Any]:
 
 
 def store_certificates(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_current: bool = True) -> None:
-    """Validate and store another organisation's certificates.
+    """Validate another organisation's public certificates, and save them in the network's directory.
 
     Args:
-        part: The certificates, as `part_of` returns them.
+        part: The organisation's name, MSP ID, root certificate and orderers' TLS certificates, as `part_of` returns
+            them.
         topology: The network's nodes.
         layout: Paths of the nodes' files.
         is_current: Whether the certificates come directly from the organisation that owns them. If false, expired

@@ -157,7 +157,8 @@ def sign(change: bytes, administrator: SigningIdentity) -> str:
 def is_signed(text: str, change: bytes) -> bool:
     """Return whether `text` is a valid base64 signature on the serialised channel configuration update `change`.
 
-    An update depends on the channel's configuration, so a signature made before that last changed no longer matches.
+    The update is computed from the channel's current configuration. If that configuration changes, signatures that were
+    made earlier no longer match.
     """
     return _verified_signature(text, change) is not None
 

@@ -53,7 +53,7 @@ def with_change(config: configtx_pb2.Config, change: Change) -> configtx_pb2.Con
 
 
 def revoke(msp_id: str, crl: bytes) -> Change:
-    """Return a change to a channel configuration that replaces an organisation's certificate revocation list.
+    """Return a function that replaces an organisation's certificate revocation list in a channel configuration.
 
     A Fabric CA lists every certificate that it has revoked, so its newest list includes the older lists' entries.
     """
@@ -71,11 +71,12 @@ def revoke(msp_id: str, crl: bytes) -> Change:
 
 
 def admit(msp_id: str, described: configtx_pb2.Config) -> Change:
-    """Return a change that adds an organisation, copying its definition from another configuration.
+    """Return a function that adds an organisation to a channel configuration, editing it in place.
 
     Args:
         msp_id: The organisation.
-        described: Configuration that configtxgen generated for a consortium that includes the organisation.
+        described: The configuration from which the organisation's definition is copied. configtxgen generates it for a
+            consortium that includes the organisation.
     """
 
     def change(config: configtx_pb2.Config) -> None:
@@ -107,7 +108,10 @@ def orderer_owner_error(msp_id: str) -> NetworkError:
 
 
 def dismiss(msp_id: str) -> Change:
-    """Return a change to a channel configuration that removes a member organisation; its past records stay."""
+    """Return a function that removes a member organisation from a channel configuration, editing it in place.
+
+    The organisation's past records stay on the ledger.
+    """
 
     def change(config: configtx_pb2.Config) -> None:
         members = config.channel_group.groups[_MEMBERS].groups
@@ -121,7 +125,7 @@ def dismiss(msp_id: str) -> Change:
 
 
 def renew_orderer(host: str, port: int, certificate: bytes) -> Change:
-    """Return a change that replaces an orderer's TLS certificate (PEM) in the list of Raft consenters."""
+    """Return a function that replaces a Raft consenter's TLS certificate (PEM) in a channel configuration."""
 
     def change(config: configtx_pb2.Config) -> None:
         with _consenters(config) as consenters:

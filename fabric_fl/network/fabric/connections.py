@@ -13,7 +13,10 @@ _DIAL_TIMEOUT = "5s"
 
 
 def write_trusted(name: str, organisation: Organisation, layout: Layout) -> None:
-    """Write the file with which an organisation's peers reach its fabric-fl chaincode process over mutual TLS."""
+    """Write the address and mutual TLS credentials with which an organisation's peers reach its chaincode server.
+
+    They go into a JSON connection file for the chaincode `name`, which only the file's owner can read.
+    """
     client = layout.chaincode(organisation.name) / "client"
     _write_connection_file(
         _connection_file_path(name, organisation.name, layout),

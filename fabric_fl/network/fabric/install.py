@@ -275,7 +275,10 @@ def _download_errors(location: str) -> Iterator[None]:
 
 
 def _unpack(file: Path, folder: Path) -> None:
-    """Extract a Fabric release's .tar.gz into `folder`, rejecting links, device files and paths that lead outside."""
+    """Extract a Fabric release's .tar.gz into `folder`, rejecting links, device files and paths that lead outside.
+
+    Fabric's archives hold only plain files and folders.
+    """
     try:
         with tarfile.open(file, "r:gz") as archive:
             for member in archive:

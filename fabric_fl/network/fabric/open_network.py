@@ -17,7 +17,7 @@ from fabric_fl.network.plan import Plan, load
 
 @dataclass(frozen=True)
 class ExistingNetwork:
-    """A network of Fabric's programs: its directory, what it consists of, and the programs that are installed here."""
+    """A Fabric network that was set up earlier: its directory, settings, file paths, nodes and command-line tools."""
 
     home: Home
     plan: Plan

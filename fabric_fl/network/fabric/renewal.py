@@ -46,9 +46,9 @@ class Renewal:
 
     Attributes:
         certificates: The files that hold a new certificate, relative to the network's directory.
-        restarted: The programs that were started again with them.
-        clients: The organisations whose own clients have a new certificate; their processes go on with the old one
-            until they are started again.
+        restarted: The network's processes that were restarted to load a new certificate.
+        clients: The organisations whose client identities have a new certificate. Their running client programs keep
+            using the old certificate until they are restarted.
     """
 
     certificates: tuple[str, ...]

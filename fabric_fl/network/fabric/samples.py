@@ -30,7 +30,7 @@ _START = "Run `./network.sh up createChannel -ca` in fabric-samples/test-network
 
 @dataclass(frozen=True)
 class _Organisation:
-    """An organisation of the test network, and the folder that it gets here."""
+    """An organisation of fabric-samples' test network, with the fabric-fl profile folder that is created for it."""
 
     profile: ConnectionProfile
     folder: Path

@@ -12,12 +12,12 @@ from fabric_fl.network.fabric.open_network import open_network
 
 @dataclass(frozen=True)
 class Received:
-    """The result of importing a bundle.
+    """The result of importing a file with the public certificates of organisations on another machine.
 
     Attributes:
-        organisations: Organisations whose certificates the bundle held.
+        organisations: Organisations whose certificates the file held.
         lacking: Organisations whose certificates are still missing.
-        founded: Whether this machine has now created the genesis block, which the others need.
+        founded: Whether this machine has now created the genesis block, which the other machines need.
     """
 
     organisations: tuple[str, ...]

@@ -39,20 +39,21 @@ _INVITATION, _REQUEST = "invitation", "request"
 
 @dataclass(frozen=True)
 class Invitation:
-    """What a newcomer needs to know of a network.
+    """A signed invitation to join a network, with everything that the invited organisation needs to know about it.
 
     Attributes:
         guest: Name of the invited organisation.
         host: Name of the inviting member, as registered on the ledger.
         contact: Contact details of the inviting member.
         ends: Last day on which the invitation is valid.
-        engine: fabric or devnet.
+        engine: "fabric", or "devnet" for the built-in stand-in for Fabric.
         consortium: The text of a consortium.yaml with all members.
         parts: The members' public certificates, see `fabric.bootstrap_bundle`; empty on devnet.
         genesis: The channel's first block, in base64; "" on devnet.
         home: Directory of the network on devnet, which runs on one machine; "" otherwise.
-        model: A model to try, in base64: the content of a `SavedModel`; "" where there is none.
-        page: URL of the web interface that receives the request; "" if the file is sent by hand.
+        model: A trained model that the invited organisation can try out before it joins, as the bytes of a `SavedModel`
+            in base64; "" if none is enclosed.
+        page: URL of the web interface to which the join request is posted; "" if the request is sent by hand.
         nonce: Random value that makes each invitation unique.
         msp_id: MSP ID of the signer.
         certificate: Certificate of the signing administrator, in PEM.

@@ -407,9 +407,9 @@ class Members:
     def keep_following(
         self, notify: Callable[[str], None], pause_s: float, *, continue_on_error: bool = False
     ) -> Iterator[list[str]]:
-        """Repeatedly add or remove the organisations that a majority has voted to admit or dismiss; never return.
+        """In an endless loop, add or remove the organisations that a majority has voted to admit or dismiss.
 
-        Each pass calls `follow`, and yields a message for each change that could not be completed yet.
+        After each pass, the generator yields a list with one message for each change that could not be completed yet.
 
         Args:
             notify: Receives each of these messages once, when it first appears.
@@ -481,8 +481,8 @@ class Members:
     def _has_confirmed(self, motion: Motion, request: Request) -> bool:
         """Return whether this member may connect to a joining organisation's servers even at private IP addresses.
 
-        That is allowed if this member has voted to admit the organisation, if its operator has confirmed the addresses,
-        or if another member's peer already has a private address.
+        That is allowed if this member has voted to admit the organisation, if this member's operator has confirmed the
+        addresses, or if another member's peer already has a private address.
         """
         me, file = self._profile.msp_id, self._confirmation_path(request)
         if me in motion.votes or (file.exists() and file.read_text(encoding="utf-8") == request.text):

@@ -655,8 +655,8 @@ class Participant:
     def _site_for_own_code(self, task: str) -> Site:
         """Return the `Site` object that describes this organisation to training code written by the user.
 
-        It has the organisation's name, a log for local metrics, and the organisation's record of which examples were
-        held out from training.
+        It has the organisation's name, a log for local metrics, and the record of which duplicate examples were held
+        out before, so that they stay held out.
         """
         from fabric_fl.learning.own_code.local_metrics import LocalMetrics
         from fabric_fl.learning.own_code.site import Site
@@ -676,7 +676,7 @@ class Participant:
             LocalMetrics(self._member.private, task.id).add_to(rows)
 
     def _round_caller(self, task: str, on_round: OnRound) -> RoundCaller:
-        """Return a `RoundCaller`, which calls the user's `on_round` callback for each committed model of a task."""
+        """Return an object that passes each committed model of a task, with its metrics, to the callback `on_round`."""
         from fabric_fl.sdk.rounds import RoundCaller
 
         def row(number: int) -> dict[str, Any]:

@@ -18,25 +18,26 @@ PACKAGE = "package"
 
 
 class AddedKindError(FabricFLError):
-    """Another package adds this kind of model, and it is not installed here or cannot be used."""
+    """The plug-in package that provides a task's kind of model is not installed here, or cannot be used."""
 
     code = "FL-KIND-PACKAGE"
     remedy = "Install the package that adds this kind, where this command runs; the task's creator can name it."
 
 
 class KindOptionError(FabricFLError):
-    """A kind of model cannot be made with the options that a task gives it."""
+    """The options in a task's `model` field are not valid for the kind of model that it names."""
 
     code = "FL-KIND-OPTION"
     remedy = "Correct the task's `model`; `fabric-fl task fields logistic`, for example, lists the fields of a kind."
 
 
 class Plugin(NamedTuple):
-    """A kind of model that a plug-in provides.
+    """A kind of model that another installed package adds to fabric-fl through an entry point.
 
     Attributes:
-        package: The name of the plug-in's distribution, as pip installs it.
-        target: The entry point's object, a `Study` or a `Kind`.
+        package: The name of that package, as pip installs it.
+        target: The entry point's object: a `Study`, which computes a statistical analysis, or a `Kind`, the registry
+            entry of a kind of model.
     """
 
     package: str

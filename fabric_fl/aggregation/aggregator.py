@@ -36,6 +36,8 @@ from fl_chaincode.specification import GROUP_INCOMPLETE
 
 @dataclass(frozen=True)
 class _SumOutputs:
+    """The result of a successful aggregation: the digest of the updates' sum, and the new model and optimiser state."""
+
     aggregate: str
     model: BlobFile
     state: BlobFile
@@ -43,6 +45,8 @@ class _SumOutputs:
 
 @dataclass(frozen=True)
 class _InvalidUpdates:
+    """The result of an aggregation that found invalid updates: their rejection codes, and the remaining updates."""
+
     refused: dict[str, str]
     others: list[UpdateInput]
 
@@ -124,7 +128,10 @@ def _apply_selection_rule(
 def _sum_and_write_model(
     inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], directory: Path
 ) -> _SumOutputs | _InvalidUpdates:
-    """Sum the updates and write the next model and state, or return the updates that proved invalid."""
+    """Sum the updates, apply the server optimiser, and write the new model and optimiser state into `directory`.
+
+    If any update proves invalid, no file is kept, and the result says which updates were rejected.
+    """
     with UpdatePass(inputs, updates) as reading, ExitStack() as stack:
         step, layout = reading.step, reading.layout
         model = OutputStream(directory / "model.safetensors", model_header(layout))
@@ -232,7 +239,10 @@ def _drop_refused_updates(updates: Sequence[UpdateInput], refused: Mapping[str, 
 
 
 def _incomplete_group_members(inputs: RoundInputs, updates: Sequence[UpdateInput]) -> dict[str, str]:
-    """Return GROUP_INCOMPLETE for each participant whose masking group lacks an update: its masks cannot cancel."""
+    """Return a rejection code, by participant, for each update whose masking group lacks another member's update.
+
+    The masks of such a group cannot cancel. The code is `GROUP_INCOMPLETE`.
+    """
     in_complete_group = {update.participant for row in inputs.rows(updates) for update in row}
     return {update.participant: GROUP_INCOMPLETE for update in updates if update.participant not in in_complete_group}
 

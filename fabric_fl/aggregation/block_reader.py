@@ -115,7 +115,7 @@ class UpdatePass:
         return self._q[self.buffer_index(number), :, : self.blocks[number][1]]
 
     def block_sum(self, number: int) -> Int64:
-        """Return the array for the updates' sum over slice `number` of the model's parameters; `sum_block` fills it."""
+        """Return the buffer into which `sum_block` writes the updates' sum for slice `number` of the parameters."""
         return self._totals[self.buffer_index(number), : self.blocks[number][1]]
 
     def sum_block(self, rule: Rule, number: int) -> None:

@@ -33,10 +33,11 @@ def fingerprint(status: os.stat_result) -> Fingerprint:
 
 @dataclass(frozen=True)
 class BlobFile:
-    """A local blob file with its expected digest and size.
+    """A local file of model weights, optimiser state or an update, with its expected digest and size.
 
     Attributes:
-        verified: The file's fingerprint when its digest was verified. While it matches, the file is not hashed again.
+        verified: The file's inode, size, mtime and ctime when its digest was verified; None if it was not. While they
+            stay the same, the file is not hashed again.
     """
 
     path: Path

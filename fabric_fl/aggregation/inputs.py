@@ -22,11 +22,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class UpdateInput:
-    """A revealed update: its digest, size and weight from the ledger, and the local path of its blob.
+    """A trainer's update as an input to aggregation: its digest, size and weight from the ledger, and its local file.
 
     Attributes:
-        path: The blob's file, or None if it was not fetched because its size is invalid.
-        verified: The file's fingerprint when its digest was verified. While it matches, the file is not hashed again.
+        path: The update's file, or None if it was not fetched because its size is invalid.
+        verified: The file's inode, size, mtime and ctime when its digest was verified; None if it was not. While they
+            stay the same, the file is not hashed again.
         copy: Where to copy the file while it is read, if `path` is in another organisation's store. The copy appears
             only after its digest is verified.
     """
@@ -47,14 +48,16 @@ class RoundInputs:
     Attributes:
         base: Digest of the model that the updates were trained from, as the round's record states it.
         model: The last committed model, or the initial one.
-        state: The last committed server state; None before the first commit, when the state is derived from `model`.
-        f: Fraction bits of the quantisation.
+        state: The server optimiser's last committed state; None in the first round, when it is derived from `model`.
+        f: Fraction bits of the fixed-point quantisation.
         bound: The largest magnitude of a quantised value.
         server: Specification of the task's server optimiser; see `server_step`.
         rule: Specification of the task's aggregation rule; see `robust_rule`.
-        groups: In a masked round, each group's members and their weights. Only complete groups are summed.
-        pieces: In a linked analysis, the length of each secret share, by participant and name; see secret_shares.py.
-        is_salted: Whether each update has a salt, as with `sending: sealed`.
+        groups: With secure aggregation, each group's members and their weights. Only complete groups are summed.
+        pieces: In vertical federated learning, the length of each secret share, by participant and name; see
+            secret_shares.py.
+        is_salted: Whether each update file has a random salt in its header, because its digest is published before the
+            file (`sending: sealed`).
     """
 
     task: str
@@ -74,7 +77,7 @@ class RoundInputs:
     is_salted: bool = False
 
     def header(self, update: UpdateInput) -> UpdateHeader:
-        """Return the metadata that this update's file must contain."""
+        """Return the metadata, such as task, round and author, that the header of an update's file must have."""
         salt = ANY_SALT if self.is_salted else None
         return UpdateHeader(self.task, self.round, update.participant, self.base, update.num_examples, self.f, salt)
 
@@ -88,14 +91,18 @@ class RoundInputs:
         return header_of(self.header(update), layout, self.bound, self.groups) if admitted else None
 
     def rows(self, updates: Sequence[UpdateInput]) -> tuple[tuple[UpdateInput, ...], ...]:
-        """Return the round's summands: single updates, or complete groups of updates in a masked round."""
+        """Return the updates in tuples: one per update or, with secure aggregation, one per complete masking group."""
         return summands(updates, self.groups)
 
 
 def summands(
     updates: Sequence[UpdateInput], groups: Sequence[Mapping[str, int]] = ()
 ) -> tuple[tuple[UpdateInput, ...], ...]:
-    """Group updates into the terms of a round's sum: one tuple per update, or per complete masking group."""
+    """Return the updates in the tuples that aggregation treats as one unit: single updates, or masking groups.
+
+    With secure aggregation, `groups` lists each group's members, and only a group's sum can be read. A group that lacks
+    a member's update is omitted. Without `groups`, each update forms its own tuple.
+    """
     if not groups:
         return tuple((update,) for update in updates)
     by_participant = {update.participant: update for update in updates}
@@ -106,12 +113,12 @@ def summands(
 
 
 def layout_of(pieces: Mapping[str, int]) -> Layout:
-    """Return the tensor names and shapes of an update file that holds secret shares with these names and lengths."""
+    """Return the tensor names and shapes of a file of secret shares, given each share's length by name in `pieces`."""
     return Layout(numbered(pieces), tuple((size,) for size in pieces.values()))
 
 
 def expected_header(task: Task, round_: Round, participant: str, num_examples: int) -> UpdateHeader:
-    """Return the metadata that a participant's update must contain, according to the ledger's records."""
+    """Return the metadata, such as task, round and author, that the header of a participant's update file must have."""
     salt = None if round_.sending is None else ANY_SALT
     return UpdateHeader(task.id, round_.number, participant, round_.base, num_examples, task.quantisation.f, salt)
 
@@ -123,14 +130,16 @@ def header_of(
     groups: Sequence[Mapping[str, int]] = (),
     pieces: Mapping[str, Mapping[str, int]] = MappingProxyType({}),
 ) -> Header | None:
-    """Return the file header that an update must have in a plain, masked or linked round; None if none is valid.
+    """Return the safetensors header that a participant's update file must have; None if no file could be valid.
+
+    None means that the participant is not in `groups` or `pieces`, or that its weight differs from that in `groups`.
 
     Args:
         header: The update's public metadata.
         layout: Names and shapes of the model's tensors.
         bound: The task's largest allowed magnitude of a quantised value.
-        groups: In a masked round, each group's members and their weights.
-        pieces: In a linked analysis, the length of each secret share, by participant and name.
+        groups: With secure aggregation, each group's members and their weights.
+        pieces: In vertical federated learning, the length of each secret share, by participant and name.
     """
     if pieces:
         known = header.participant in pieces
@@ -150,14 +159,14 @@ def _first_participant(row: tuple[UpdateInput, ...]) -> str:
 
 @dataclass(frozen=True)
 class AggregationResult:
-    """The outcome of a round as one validator computed it.
+    """The outcome of aggregating a round's updates, as one validator computed it.
 
     Attributes:
-        aggregate: The digest of the summed updates (A). Knowing this digest proves that a validator computed the sum,
-            so it stays secret until the round is committed.
+        aggregate: The digest of the summed updates. Knowing this digest proves that a validator computed the sum, so it
+            stays secret until the round is committed.
         included: Participants whose updates were summed, sorted.
         refused: The rejection code of each excluded update, by participant.
-        result: The result digest, on which a quorum of validators must agree.
+        result: The digest of the whole outcome, on which a quorum of validators must agree.
         num_examples: Total number of examples of the included updates.
     """
 
@@ -171,9 +180,15 @@ class AggregationResult:
 
     @property
     def invalid(self) -> dict[str, str]:
-        """The entries of `refused` that are the participant's fault, that is, whose code is not in `BLAMELESS`."""
+        """The rejection code of each update that was excluded through its author's fault, by participant.
+
+        An update that Krum did not select, or whose masking group was incomplete, is not its author's fault.
+        """
         return {who: code for who, code in self.refused.items() if code not in BLAMELESS}
 
     def proof(self, task: str, round: int, attempt: int, organisation: str) -> str:  # noqa: A002 - the protocol's word
-        """Return a hash that proves that this organisation computed the sum, without revealing the sum's digest."""
+        """Return a hash by which `organisation` proves that it computed the sum of the round's updates itself.
+
+        The hash covers the organisation's MSP ID and the sum's still secret digest, so no other validator can copy it.
+        """
         return hashes.proof(task, round, attempt, organisation, self.aggregate)

@@ -56,18 +56,18 @@ def decode_metrics(metrics: Mapping[str, int]) -> dict[str, float]:
 
 
 def metric_values(metrics: Mapping[str, int]) -> dict[str, float]:
-    """Convert metrics from the ledger's integer millionths to floats, and omit `num_examples`.
+    """Convert metrics from the ledger's integer millionths to floats, and omit the entry `num_examples`.
 
-    A metric that was not finite is 1e6 or -1e6, as `is_capped` detects.
+    A metric that was NaN or infinite comes back as ±1e6; see `is_capped`.
     """
     return {name: value for name, value in decode_metrics(metrics).items() if name != NUM_EXAMPLES}
 
 
 def is_capped(value: float) -> bool:
-    """Return whether a value from `metric_values` was capped, because it was too large to record or was NaN."""
+    """Return whether a metric decoded from the ledger is ±1e6, which stands for NaN or a value too large to store."""
     return abs(value) == CAP / 1e6
 
 
 def examples_in(metrics: Mapping[str, int]) -> int | None:
-    """Return the number of held-out records on which the metrics were measured; None if the task keeps it private."""
+    """Return the number of held-out records stored with a model's metrics on the ledger; None if it is not stored."""
     return metrics[NUM_EXAMPLES] // 10**6 if NUM_EXAMPLES in metrics else None

@@ -93,7 +93,7 @@ class _Run:
         self._error: BaseException | None = None
 
     def work(self, threads: int) -> None:
-        """Take all array slices through the pipeline's steps, in this thread and `threads` - 1 new ones.
+        """Run all pipeline steps on all blocks of data, in this thread and `threads` - 1 new ones.
 
         This waits for all the threads, and raises the first exception that a step raised.
         """
@@ -109,16 +109,16 @@ class _Run:
             raise self._error
 
     def _run_helper_thread(self) -> None:
-        """Take array slices through the pipeline in an additional thread, then signal that this thread has finished."""
+        """Process blocks of data as one of the pipeline's additional threads, then signal that it has finished."""
         self._process_blocks()
         with self._lock:
             self._helpers -= 1
             self._wake_waiting_threads()
 
     def _process_blocks(self) -> None:
-        """Take one unclaimed array slice after another through all pipeline steps, until none is left or a step fails.
+        """Run all pipeline steps on each block of data that no other thread has taken, until none is left.
 
-        A step's exception is stored for `work` to raise.
+        If a step raises an exception, all threads stop, and the exception is stored for the method `work` to raise.
         """
         try:
             for number in self._numbers:
@@ -136,13 +136,13 @@ class _Run:
                 self._wake_waiting_threads()
 
     def _wait_for_turn(self, index: int, number: int) -> None:
-        """Wait until all array slices before slice `number` have passed pipeline step `index`, or a step has failed."""
+        """Wait until all data blocks before block `number` have passed pipeline step `index`, or a step has failed."""
         with self._lock:
             while self._done[index] < number and self._error is None:
                 self._wait_for_progress()
 
     def _end_turn(self, index: int) -> None:
-        """Record that one more array slice has passed pipeline step `index`, so that the next slice may enter it."""
+        """Record that a block of data has passed pipeline step `index`, so that the next block may enter that step."""
         with self._lock:
             self._done[index] += 1
             self._wake_waiting_threads()

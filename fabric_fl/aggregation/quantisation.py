@@ -56,13 +56,15 @@ def quantise(delta: Tensors, f: int, bound: int) -> Tensors:
 def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, finish: Finish | None = None) -> Tensors:
     """Quantise an update to int32: clip each value to ±limit, multiply it by `scale`, and round halves to even.
 
-    The caller must ensure that limit * scale fits int32; see `quantise`.
-
-    Threads round the values slice by slice. The optional callback `finish` then processes the integers further, for
-    example by masking them. When a thread finds no more slices to round, it calls `finish` with the flat array of
-    integers and an iterator over the offsets of rounded slices; each offset goes to one thread. Alternating between
-    rounding and `finish` would be slower, because processors lower their clock rate for a while after the wide vector
-    instructions used for rounding.
+    Args:
+        delta: The update.
+        limit: The clipping bound. The caller must ensure that limit * scale fits int32; see `quantise`.
+        scale: The factor applied before rounding.
+        threads: The number of threads, which round the values slice by slice.
+        finish: Changes the integers in place afterwards, for example by masking them. Each thread calls it once, when
+            no slice is left to round, with the flat array of integers and an iterator over the offsets of rounded
+            slices. Each offset goes to one thread. Calling it after every slice would be slower, because processors
+            lower their clock rate for a while after the wide vector instructions used for rounding.
     """
     q = np.empty(delta.size, np.int32)
     blocks = list(_blocks(delta))
@@ -119,7 +121,7 @@ def _drain(blocks: list[int]) -> Iterator[int]:
 
 
 class _BlockQuantiser:
-    """Clip, scale and round blocks of values. Each thread has its own instance, because of the scratch buffer."""
+    """Quantises an update's values to int32, slice by slice. It has a scratch buffer, so threads cannot share it."""
 
     def __init__(self, dtype: np.dtype[np.generic], limit: float, scale: float) -> None:
         exact = math.frexp(scale)[0] == 0.5  # a power of two, by which float32 is multiplied without rounding

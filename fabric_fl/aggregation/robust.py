@@ -32,10 +32,13 @@ _MAX_ROWS_TO_SWAP = 16  # up to this many rows, `_sort_columns` swaps whole rows
 
 
 class Selection(Protocol):
-    """A rule that excludes whole updates. Updates are indexed in the order of their participants' ids."""
+    """The interface of a robust aggregation rule that excludes whole updates, such as Krum or a bound on the norm.
+
+    Updates are indexed in the order of their authors' MSP IDs.
+    """
 
     def products(self, count: int) -> Products:
-        """Return an empty accumulator for the inner products of `count` updates, by which this rule selects them."""
+        """Return an empty accumulator for the inner products of `count` updates, which `left_out` takes as input."""
 
     def left_out(self, products: Products, f: int) -> dict[int, str]:
         """Return the rejection code of each update that this rule excludes, by the update's index.
@@ -106,7 +109,11 @@ class Krum:
 
 @dataclass(frozen=True)
 class Trim:
-    """Coordinate-wise trimmed mean: drop the `byzantine` smallest and largest values. None gives the median."""
+    """The coordinate-wise trimmed mean or median of updates.
+
+    Attributes:
+        byzantine: How many of the smallest values, and how many of the largest, to drop; None for the median.
+    """
 
     byzantine: int | None
 
@@ -144,13 +151,13 @@ def _sort_columns(q: Int32) -> None:
 
 @dataclass(frozen=True)
 class Rule:
-    """A task's aggregation rule: how updates are selected, trimmed and weighted.
+    """A task's aggregation rule: which updates are excluded, and how the others are averaged.
 
     Attributes:
-        selection: The rule that excludes whole updates, if any.
-        trim: The coordinate-wise trimming that replaces the weighted sum, if any.
+        selection: The rule that excludes whole updates, such as Krum, if any.
+        trim: The coordinate-wise trimmed mean or median that replaces the weighted mean, if any.
         weighted: Whether updates are weighted by their number of examples.
-        least: Minimum number of updates.
+        least: The fewest updates that the rule needs.
         heaviest: Cap on an update's weight, as a multiple of the lower median of all weights. None means no cap.
     """
 
@@ -170,7 +177,10 @@ class Rule:
         return tuple(min(number, cap) for number in num_examples)
 
     def divisor(self, num_examples: Sequence[int]) -> int:
-        """Return the divisor that turns the updates' sum into their mean: total weight, or count after trimming."""
+        """Return the number by which the sum of the updates is divided to give their mean.
+
+        That is the updates' total weight or, for a trimmed mean or median, the number of values left after trimming.
+        """
         if self.trim is not None:
             return len(num_examples) - 2 * self.trim.each_side(len(num_examples))
         return sum(self.weights(num_examples))

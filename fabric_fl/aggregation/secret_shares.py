@@ -99,10 +99,10 @@ def _read_shares(inputs: RoundInputs, update: UpdateInput, refused: dict[str, st
 
 
 def _sum_shares(pieces: Mapping[str, UInt64]) -> UInt64:
-    """Reconstruct secret-shared totals by adding their additive shares modulo 2^64; return one array, in name order.
+    """Reconstruct secret-shared totals by adding their shares modulo 2^64, and concatenate the totals in name order.
 
-    A share's name is the total's name, a dot, and the parties that made the share. Arrays with no dot in their name are
-    not shares, and are appended unchanged.
+    The key of a share in `pieces` has the form `TOTAL.AUTHORS`, and shares with the same `TOTAL` are added. An array
+    whose key has no dot is not a share, and is appended to the result unchanged.
     """
     sums: dict[str, UInt64] = {}
     unshared = []

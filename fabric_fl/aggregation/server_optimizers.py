@@ -49,7 +49,7 @@ class ServerStep(Protocol):
 
 @dataclass(frozen=True)
 class FedAvg:
-    """w <- w - learning_rate * d."""
+    """The FedAvg server optimiser: w <- w - learning_rate * d, for the weights w and the round's mean update d."""
 
     learning_rate: float
     slots: ClassVar[tuple[str, ...]] = ("w",)
@@ -67,7 +67,10 @@ class FedAvg:
 
 @dataclass(frozen=True)
 class FedAvgM:
-    """m <- momentum * m + d; w <- w - learning_rate * m."""
+    """The FedAvgM server optimiser: SGD with momentum, with the round's mean update d as the gradient.
+
+    With the weights w and the velocity m: m <- momentum * m + d; w <- w - learning_rate * m.
+    """
 
     learning_rate: float
     momentum: float
@@ -87,7 +90,9 @@ class FedAvgM:
 
 @dataclass(frozen=True)
 class FedAdagrad:
-    """v <- v + d^2; w <- w - learning_rate * d / (sqrt(v) + epsilon).
+    """The FedAdagrad server optimiser: Adagrad with the round's mean update d as the gradient.
+
+    With the weights w and the sum of squares v: v <- v + d^2; w <- w - learning_rate * d / (sqrt(v) + epsilon).
 
     As in the experiments of "Adaptive Federated Optimization" (Reddi et al.), there is no momentum. `epsilon` is the
     paper's tau.
@@ -111,7 +116,14 @@ class FedAdagrad:
 
 @dataclass(frozen=True)
 class FedAdam:
-    """m <- b1 * m + (1 - b1) * d; v <- b2 * v + (1 - b2) * d^2; w <- w - learning_rate * m / (sqrt(v) + epsilon)."""
+    """The FedAdam server optimiser: Adam without bias correction, with the round's mean update d as the gradient.
+
+    With the weights w, the first moment m and the second moment v:
+
+        m <- beta_1 * m + (1 - beta_1) * d
+        v <- beta_2 * v + (1 - beta_2) * d^2
+        w <- w - learning_rate * m / (sqrt(v) + epsilon)
+    """
 
     learning_rate: float
     beta_1: float
@@ -135,7 +147,11 @@ class FedAdam:
 
 @dataclass(frozen=True)
 class FedYogi(FedAdam):
-    """As FedAdam, but v <- v - (1 - b2) * d^2 * sign(v - d^2), so the size of v's change depends only on d^2."""
+    """The FedYogi server optimiser: like `FedAdam`, except for how the second moment v changes.
+
+    With the round's mean update d, v <- v - (1 - beta_2) * d^2 * sign(v - d^2). The size of the change thus depends
+    only on d^2.
+    """
 
     def apply(self, state: State, d: Float64) -> State:
         """Return the optimiser's state after one Yogi step along the mean update `d`, without bias correction."""

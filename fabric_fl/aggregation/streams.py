@@ -123,9 +123,10 @@ class UpdateStream:
             self._copied = self._copy.finish()
 
     def verified(self) -> UpdateInput:
-        """Return the `UpdateInput` with its file's inode, size and times as `finish` verified them, to avoid rehashing.
+        """Return the update's description, marked as verified so that later readers need not hash its file again.
 
-        If the file was copied, the result points to the copy. A missing update is returned unchanged.
+        The mark is the file's inode, size and times. If the file was copied while it was read, the result points to the
+        copy. A missing update is returned unchanged.
         """
         if self._copied is not None:
             return replace(self.update, path=self.update.copy, copy=None, verified=self._copied)
@@ -205,7 +206,8 @@ class StartStream:
     def state(self, step: ServerStep, offset: int, count: int) -> State:
         """Return the server optimiser's state at the start of the round, for `count` parameters from `offset`.
 
-        The arrays are float64. If the file holds only a model, `step` initialises the state from its weights.
+        The arrays are float64. In the first round there is only a model file, so the optimiser `step` creates its
+        initial state from the model's weights.
         """
         slots = self._read_block(offset, count)
         return slots if self.slots else step.init(slots["w"])

@@ -97,7 +97,7 @@ class Tensors(Mapping[str, Array]):
 
     @classmethod
     def in_order(cls, named: Iterable[tuple[str, Array]]) -> Tensors:
-        """Build tensors from (name, array) pairs, prefixing each name with its position; see `numbered`."""
+        """Build `Tensors` from (name, array) pairs, prefixing each name with its position, as in `000:dense/kernel`."""
         pairs = list(named)
         return cls(dict(zip(numbered(name for name, _ in pairs), (array for _, array in pairs), strict=True)))
 

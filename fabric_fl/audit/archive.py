@@ -87,7 +87,7 @@ class Archive:
                 copy.write(chunk)
 
     def names(self, folder: str) -> list[str]:
-        """Names of the members in a folder, in the archive's order."""
+        """Return the full names of the archive's files under `folder`, in the archive's order."""
         return [name for name in self.members if name.startswith(f"{folder}/")]
 
 

@@ -21,14 +21,14 @@ from fl_chaincode.training.quorum import current_attestations, fetched_by_quorum
 
 @dataclass(frozen=True)
 class RoundRecords:
-    """All that the ledger holds of a committed round.
+    """The ledger records that are needed to audit one committed round.
 
     Attributes:
         before: The previous round; None for the first.
-        refused: Error code by organisation, for the rejected updates of the previous model.
-        scored: The round's settlement, if there is one.
-        cumulative_scores: The trainers' contribution scores, summed over the earlier rounds' settlements. Checking this
-            round adds this round's scores.
+        refused: The code of each update that the previous committed round rejected, by organisation.
+        scored: The round's scores and payments, if there are any.
+        cumulative_scores: The trainers' contribution scores, summed over the earlier rounds. Auditing this round adds
+            its scores to them.
     """
 
     task: Task
@@ -100,16 +100,17 @@ def _format_cumulative_scores(record: Standing | Merit | None) -> str:
 def check_selection(
     task: Task, round_: Round, before: Round | None, refused: Mapping[str, str], context: RoundContext
 ) -> Iterator[Finding]:
-    """Yield a finding for each way in which a round's choice of trainers departs from the selection rule.
+    """Audit which trainers were selected for a round, and yield a finding for each departure from the selection rule.
 
-    The rule takes as many eligible trainers as the task asks for, in an order that is derived from the model on which
-    the round builds.
+    The rule takes as many eligible trainers as the task asks for, in a pseudo-random order that is derived from the
+    round's starting model. Trainers that failed earlier come last. If the round counts earlier selections, those that
+    were selected least often come first.
 
     Args:
         task: The task.
         round_: The round, committed or not.
         before: The previous round; None for the first.
-        refused: Error code by organisation, for the rejected updates of the previous model.
+        refused: The code of each update that the last committed round rejected, by organisation.
         context: Source of each trainer's eligibility at that time.
     """
     if before is None and task.joined and not round_.selected:
@@ -169,9 +170,12 @@ def _check_turns(held: Mapping[str, int], computed: Mapping[str, int]) -> Iterat
 def _moved_to_end(before: Round | None, refused: Mapping[str, str]) -> tuple[str, ...]:
     """Return, in order, the trainers that get the lowest priority in a round's selection because they failed earlier.
 
-    If the previous round, `before`, was committed, these are the trainers whose updates it rejected through their own
-    fault, according to the codes in `refused`. If it was aborted, they are the trainers that already had the lowest
-    priority, followed by those whose updates were missing or were rejected through their own fault.
+    To fail is to send an update that is rejected through one's own fault or, in an aborted round, to send none in time.
+
+    Args:
+        before: The previous round. If it was aborted, the trainers that had the lowest priority in it keep that
+            priority, and those that failed in it come after them.
+        refused: The rejection codes of the last committed round, by trainer. They are used unless `before` was aborted.
     """
     if before is None:
         return ()
@@ -300,7 +304,10 @@ def _differing_entries(
 
 
 def _first_difference(held: Sequence[str], computed: Sequence[str]) -> str | None:
-    """Return the first organisation at which two sequences differ, or None if they are equal."""
+    """Compare two lists of MSP IDs, and return the ID at the first position where they differ; None if they are equal.
+
+    The ID is taken from `held`, unless that list has ended.
+    """
     length = min(len(held), len(computed))
     at = next((index for index in range(length) if held[index] != computed[index]), length)
     return next(iter((*held[at : at + 1], *computed[at : at + 1])), None)
@@ -319,16 +326,17 @@ def check_missed(
     *,
     ends: bool,
 ) -> Iterator[Finding]:
-    """Yield a finding for each trainer whose update an aborted round wrongly lists as missing, arrived or rejected.
+    """Audit which trainers an aborted round blames for a missing or rejected update, and yield a finding per error.
 
-    Trainers that are listed as missing or rejected can get a lower priority in the next round's selection.
+    The blame matters because these trainers can get a lower priority when the next round's trainers are selected.
 
     Args:
         round_: An aborted round. A committed round does not penalise trainers for missing updates.
         updates: The round's updates.
         attested: The results that validators signed for the round.
         context: Source of the validators' votes to abort the round.
-        ends: Whether the task ended with this round. If the task's end caused the abort, no trainer is blamed.
+        ends: Whether this was the last round of a task that has ended. Such a round may blame no trainer at all,
+            because the end of the task can be what aborted it.
     """
     expected = _missed_trainers(round_, updates, attested)
     if ends and not round_.missed:
@@ -350,11 +358,11 @@ def check_missed(
 def _missed_trainers(
     round_: Round, updates: Sequence[SubmittedUpdate], attested: Sequence[Attested]
 ) -> tuple[str, ...]:
-    """Recompute which selected trainers the contract must list as having missed an aborted round.
+    """Return the selected trainers that, by the contract's rules, failed to deliver an update in an aborted round.
 
-    If the round was aborted while it still accepted updates, these are the trainers that submitted none. Otherwise they
-    are those whose update was not revealed, not included or, if a quorum attested the round, not fetched by a quorum of
-    validators.
+    If the round was aborted while it still accepted updates, these are the trainers that submitted none. Otherwise a
+    trainer also failed if it never published its update's digest, or if the update was excluded. If a quorum of
+    validators signed a result, an update that fewer than a quorum could fetch counts as not delivered, too.
     """
     if round_.set is None:
         submitted = {update.participant for update, _ in updates}

@@ -43,7 +43,14 @@ class UncheckedRound:
 
 @dataclass(frozen=True)
 class Recomputed:
-    """The result of recomputing an export. Each committed round is in either `rounds` or `unchecked`."""
+    """The results of recomputing the training rounds of a task from its audit export.
+
+    Attributes:
+        rounds: Results of the committed rounds that were recomputed.
+        unchecked: All other committed rounds, each with the reason why it could not be recomputed.
+        uncommitted: Results of checking the aborted and unfinished rounds.
+        findings: Failed checks that concern the whole task or a round in `unchecked`.
+    """
 
     rounds: tuple[RoundReplay, ...] = ()
     unchecked: tuple[UncheckedRound, ...] = ()

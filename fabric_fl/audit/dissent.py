@@ -25,17 +25,17 @@ def dissents(
     recomputation: Recomputation,
     context: RoundContext,
 ) -> Iterator[Finding]:
-    """Yield a finding of the kind `dissent` for each attestation that differs from the auditor's recomputation.
+    """Yield a finding for each result that a validator signed (attested) and that the audit cannot reproduce.
 
-    An attestation that cannot be checked gives a finding of the kind `undecided`. The attestations that formed the
+    The finding's kind is `dissent`, or `undecided` if the result cannot be checked. The attestations that formed the
     quorum for the committed model are skipped, because the check of that model covers them.
 
     Args:
         round_: The round.
         model: The model that the round committed, or None.
-        attested: The round's attestations, of any attempt.
+        attested: The round's attestations, from all attempts at aggregating it.
         recomputation: Recomputes the round's result.
-        context: Source of the earlier versions of corrected attestations.
+        context: Source of the attestations that validators later replaced, which are checked too.
     """
     for newest, _ in attested:
         earlier = context.earlier_versions(newest)

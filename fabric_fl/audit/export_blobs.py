@@ -67,7 +67,7 @@ def collect(ledger: FLLedger, reader: BlobReader, task: Task, organisation: str 
 
 
 class _BlobCollector:
-    """The blobs that were found so far, and those that were not."""
+    """Fetches the model and update files for an audit export, and records which of them no store has any more."""
 
     def __init__(self, reader: BlobReader, models: CommittedModels) -> None:
         self._reader = reader
@@ -76,7 +76,7 @@ class _BlobCollector:
         self.missing: set[str] = set()
 
     def updates(self, ledger: FLLedger, record: Model, number: int) -> bool:
-        """Fetch a round's included and rejected updates, and return whether all were available."""
+        """Fetch the files of a round's included and rejected updates for the export; return whether all were found."""
         complete = True
         for update, reveal in ledger.updates(record.task, number):
             if reveal is None or update.participant not in {*record.included, *record.refused}:

@@ -25,14 +25,14 @@ from fl_chaincode.records import COMMITTED, Task
 
 @dataclass(frozen=True)
 class RebuiltRound:
-    """One committed round, rebuilt.
+    """The result of aggregating one committed round again without the updates of some organisations.
 
     Attributes:
-        committed: Digest of the model that was committed.
+        committed: Digest of the model that was originally committed.
         included: Organisations whose updates are in the rebuilt model.
         rebuilt: Digest of the rebuilt model; that of the previous one if no update is left.
-        state: Digest of the rebuilt server optimiser state; None before the first step.
-        kept: Reason why the model is unchanged; empty if it changed.
+        state: Digest of the rebuilt server optimiser state; None until the optimiser has taken a step.
+        kept: Reason why the rebuilt model is the same as the previous one; empty if it changed.
     """
 
     number: int
@@ -130,12 +130,15 @@ def _require_trainers(task: Task, left_out: set[str]) -> None:
 
 
 def state_path(target: Path) -> Path:
-    """Return the path of the server optimiser state that belongs to the model file `target`."""
+    """Return the path of the file beside the model file `target` that holds its server optimiser's state."""
     return target.with_suffix(".state.safetensors")
 
 
 def _aggregate_remaining_updates(inputs: RoundInputs, folder: Path) -> tuple[AggregationResult | None, str]:
-    """Aggregate a round's remaining updates; return (result, ""), or (None, reason) if none is usable."""
+    """Aggregate a round's updates other than those of the organisations that are being removed from the model.
+
+    Return (result, ""), or (None, reason) if no usable update is left.
+    """
     if not inputs.updates:
         return None, "no other update arrived"
     try:

@@ -17,10 +17,12 @@ _NOBODY = Caller("")
 
 
 class SnapshotState:
-    """A chaincode's part of a snapshot, as the contract's rules see it (`fl_chaincode.state.State`).
+    """One chaincode's world state in a ledger snapshot, on which the audit can run the contract's functions.
+
+    It implements `fl_chaincode.state.State`. Writes are only recorded, and never change the snapshot.
 
     Attributes:
-        reads: The keys that a transaction has read by name.
+        reads: The keys that a transaction has read individually, not by a range scan.
         writes: Values that the transaction has written, by key; None for a deletion.
     """
 
@@ -64,7 +66,7 @@ class SnapshotState:
 
 
 class DerivedContract:
-    """Answer queries from derived state; nothing can be submitted to it."""
+    """A read-only stand-in for the contract, which answers queries from the world state rebuilt from an export."""
 
     def __init__(self, ledger: KVLedger, chaincode: str) -> None:
         self._ledger = ledger

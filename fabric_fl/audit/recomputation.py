@@ -220,7 +220,7 @@ class RoundStart:
 
     @classmethod
     def committed_by(cls, task_inputs: TaskInputs, record: Model) -> Self:
-        """Return the starting point for the next round from a committed model that the audit has not recomputed."""
+        """Return the model and optimiser state in `record` as the next round's start, without recomputing them."""
         return cls(record.digest, _committed_files(task_inputs, record))
 
     def of(self, base: str) -> Files | Finding:
@@ -256,11 +256,10 @@ def _committed_files(task_inputs: TaskInputs, record: Model) -> Files | Finding:
 
 
 def check_by_kind(task: Task, before: Files | Finding, result: AggregationResult | Finding) -> Iterator[Finding]:
-    """Run the audit check specific to the task's kind of model, if any, on the models before and after a round.
+    """Yield a finding if a round's new model cannot follow from the previous one by the rules of its kind of model.
 
-    Yield a finding if the new model is not a valid successor of the previous one. This can happen even if the updates
-    were aggregated correctly: for example, if one organisation sent decision trees that differ from those of the other
-    organisations.
+    Only some kinds of model have such rules. They can be broken even if the updates were aggregated correctly: for
+    example, if one organisation sent decision trees that differ from those of the other organisations.
     """
     replay = kind_of(task.model.kind).replay
     if not replay or task.data is None or isinstance(before, Finding) or isinstance(result, Finding):

@@ -84,12 +84,13 @@ def replay_task(ledger: FLLedger, reader: BlobReader, task_id: str, directory: P
 
 
 class Replay:
-    """Recomputes a task's rounds one at a time. The arguments and errors are those of `replay_task`.
+    """Audits a task by recomputing its rounds one at a time. The arguments and errors are those of `replay_task`.
 
-    Pass `is_executed` if every transaction of the ledger was executed again, as for an export.
+    Pass `is_executed=True` if the audit has already executed every transaction on the ledger again, as it does when it
+    verifies an export file.
 
     Attributes:
-        task_findings: Findings about the task as a whole. Complete once `rounds` is exhausted.
+        task_findings: Findings about the task as a whole. Complete once the iterator from `rounds` is exhausted.
     """
 
     def __init__(
@@ -161,7 +162,7 @@ class Replay:
         yield from check_budgets(self._ledger, self._task)
 
     def _read_round_records(self, round_: Round, before: Round | None, refused: Mapping[str, str]) -> RoundRecords:
-        """Collect the ledger records for auditing a committed round: its model, updates, attestations and scores."""
+        """Read a committed round's model record, updates, validators' signed results and scores from the ledger."""
         return RoundRecords(
             task=self._task,
             round=round_,

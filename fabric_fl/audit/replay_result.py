@@ -12,16 +12,15 @@ IDENTICAL, DIFFERS, NOT_RECOMPUTED = "identical", "differs", "not recomputed"
 
 @dataclass(frozen=True)
 class RoundReplay:
-    """One committed round and what recomputing it gave.
+    """The result of auditing one committed round by recomputing its model.
 
     Attributes:
-        committed: digest of the model on the ledger.
-        recomputed: digest of the recomputed model; None if there is none, or a blob is unavailable.
-        findings: failed checks, and reasons why the round could not be recomputed.
-        dissents: outvoted attestations, whose result differs from the committed one.
-        undecided: questions that the ledger's records cannot decide.
-        past: whether the round was not recomputed because it is older than the rounds whose updates the task keeps, and
-            its blobs have been deleted.
+        committed: Digest of the model on the ledger.
+        recomputed: Digest of the recomputed model; None if there is none, or an input file is unavailable.
+        findings: Failed checks, and reasons why the round could not be recomputed.
+        dissents: Findings about validators that signed a different result from the committed one, and were outvoted.
+        undecided: Checks that the ledger's records are not sufficient to decide.
+        past: Whether the round was not recomputed because it is so old that the task no longer keeps its files.
     """
 
     number: int
@@ -62,12 +61,12 @@ class RoundReplay:
 
 @dataclass(frozen=True)
 class UncommittedRound:
-    """A round that has committed nothing: aborted, disputed, or still running.
+    """The result of auditing a round that has committed no model, because it is aborted, disputed or still running.
 
     Attributes:
-        findings: errors in its selection, or in the trainers that it records as missed.
-        dissents: attestations that do not follow from the updates.
-        undecided: questions that cannot be decided from the records and the remaining blobs.
+        findings: Errors in which trainers were selected, or in which are blamed for not delivering an update.
+        dissents: Findings about validators that signed a result which does not follow from the updates.
+        undecided: Checks that the ledger's records and the remaining files are not sufficient to decide.
     """
 
     number: int
@@ -93,12 +92,13 @@ class UncommittedRound:
 
 @dataclass(frozen=True)
 class TaskReplay:
-    """The result of replaying a whole task.
+    """The result of auditing a whole task by recomputing its rounds.
 
     Attributes:
         rounds: Results of the committed rounds.
         uncommitted: Results of all other rounds.
-        findings: Errors in escrow, contributions or privacy budgets that no committed round reports.
+        findings: Errors in the task's escrow, cumulative scores or privacy budgets. They are normally reported with the
+            last committed round, and appear here only if there is none.
     """
 
     task: str
@@ -108,7 +108,11 @@ class TaskReplay:
 
     @property
     def outcome(self) -> str:
-        """Return `IDENTICAL`, `DIFFERS` or `NOT_RECOMPUTED`. A task without a committed round is never identical."""
+        """The audit's verdict on the whole task: `IDENTICAL`, `DIFFERS` or `NOT_RECOMPUTED`.
+
+        It is `DIFFERS` if any check failed. Otherwise it is `NOT_RECOMPUTED` if a committed round could not be
+        recomputed, or if no round was committed.
+        """
         outcomes = [round_.outcome for round_ in self.rounds]
         if self.findings or DIFFERS in outcomes or any(round_.findings for round_ in self.uncommitted):
             return DIFFERS
@@ -116,7 +120,10 @@ class TaskReplay:
 
     @property
     def identical(self) -> bool | None:
-        """Whether every committed round is identical; None if nothing was committed and nothing is wrong."""
+        """Whether recomputing every committed round gave the ledger's model, and all other audit checks passed.
+
+        It is None if no round was committed and no check failed.
+        """
         if not self.rounds and self.outcome != DIFFERS:
             return None
         return self.outcome == IDENTICAL

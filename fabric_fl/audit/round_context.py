@@ -1,6 +1,6 @@
-"""Look up ledger records that explain an audited round's outcome: trainers' eligibility, votes and corrections.
+"""Look up further ledger records for a round's audit: trainers' eligibility, validators' votes and replaced results.
 
-It is needed only if the round's own records do not explain its outcome. A trainer's status and declarations are
+They are needed only if the round's own records do not explain its outcome. A trainer's status and declarations are
 separate records. A peer's history has all their versions, but does not show whether one was written before or after a
 round was opened. So an answer is True, False or None (unknown).
 """
@@ -29,11 +29,11 @@ from hlf.gateway.errors import EvaluateError
 
 
 class RoundContext:
-    """Answers questions about a task's rounds from the ledger's other records.
+    """Looks up what an audit needs beyond a round's own records, such as trainers' eligibility and validators' votes.
 
     Args:
         ledger: The ledger, which is only read.
-        task: The task.
+        task: The task that is audited.
         is_executed: Whether the audit has executed every transaction again. If so, the contract's rules are known to
             have been followed even where the stored records do not show it.
     """
@@ -103,7 +103,7 @@ class RoundContext:
         return any(motion.carried for motion in self._ledger.records(Motion, {"kind": CANCEL, "subject": round_.task}))
 
     def abort_votes(self, round_: Round) -> tuple[Vote, ...]:
-        """Return the votes of a round's validators to abort its last attempt."""
+        """Return the validators' votes to abort a round, from the last attempt at aggregating it."""
         return tuple(vote for vote in self._votes(round_, ABORT) if vote.organisation in round_.validators)
 
     def earlier_versions(self, newest: Attestation) -> tuple[Attestation, ...] | None:
@@ -121,7 +121,10 @@ class RoundContext:
         )
 
     def _votes(self, round_: Round, kind: str) -> Iterator[Vote]:
-        """Return the validators' votes of one kind, such as to abort or to pay rewards, in a round's last attempt."""
+        """Return the validators' votes of one kind in a round, such as to abort it or to pay its rewards.
+
+        If the round's aggregation was attempted more than once, only votes in the last attempt are returned.
+        """
         of: dict[str, str | int] = {
             "task": round_.task,
             "round": round_.number,

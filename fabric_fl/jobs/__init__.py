@@ -1,1 +1,1 @@
-"""Run a job: the process in which one organisation trains, validates and settles the rounds of a task."""
+"""Run a job: one organisation's work on one task, which is to train, validate rounds and get their rewards paid."""

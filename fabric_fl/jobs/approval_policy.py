@@ -19,7 +19,7 @@ APPROVALS_FOLDER = Path("desk", "approvals")
 
 
 class ApprovalsUnavailableError(FabricFLError):
-    """A job needs to check approvals, and the code that does so cannot be loaded."""
+    """A job must check whether the organisation's staff approved its task, but cannot import the module for that."""
 
     code = "FL-APPROVAL-UNAVAILABLE"
     remedy = "Install fabric-fl again, with all its modules. Nothing was sent."
@@ -27,13 +27,13 @@ class ApprovalsUnavailableError(FabricFLError):
 
 @dataclass(frozen=True)
 class ApprovalPolicy:
-    """The check of whether an organisation's approvers allow a job, from the approvals in its folder.
+    """Checks whether an organisation's staff have approved or declined a task, from the files in its folder.
 
-    The code that reads approvals is loaded only if the profile requires approvals, or the folder has a request or
-    decision about the question. If that code is needed and cannot be loaded, the job stops.
+    The module that reads these files is imported only if the organisation requires approvals, or has a request or
+    decision about the task. If that import fails, the job stops.
 
     Attributes:
-        profile: The organisation's folder; None for an organisation without one, which has no approvers.
+        profile: The organisation's configuration folder; None if it has none, in which case nothing is checked.
         is_required: Whether participant.json requires approvals.
     """
 
@@ -44,7 +44,8 @@ class ApprovalPolicy:
         """Raise an error if one of the organisation's staff has declined a task or withdrawn their approval of it.
 
         Args:
-            question: ID of the main task. The decision also covers its helper tasks.
+            question: ID of the task. For a preliminary or follow-up task, pass the ID of its main task, because one
+                decision covers them all.
 
         Raises:
             ApprovalMissing: An approver has declined. The message names the approver and the reason.
@@ -53,9 +54,10 @@ class ApprovalPolicy:
             _import_approval_function("require_no_refusal")(self.profile, question)
 
     def digest_for(self, task: Task, table: Any, given: str | None, notify: Callable[[str], None]) -> str | None:
-        """Return the digest that identifies the staff's approval for this organisation to join a task, or None.
+        """Return the digest of the task description that this organisation's staff approved; None without an approval.
 
-        If the organisation does not require approvals, this is simply `given`.
+        The digest is recorded on the ledger when the organisation joins. If the organisation does not require
+        approvals, `given` is returned unchecked.
 
         Args:
             task: The task that the organisation is about to join.

@@ -46,10 +46,10 @@ Follow = Callable[[], contextlib.AbstractContextManager[FLLedger]]
 
 @dataclass(frozen=True)
 class RunOptions:
-    """What the caller of `Participant.run` has chosen; the arguments are explained there.
+    """The options of one job. All but `on_status` are arguments of `Participant.run`, which describes them.
 
     Attributes:
-        on_status: Called with the task's status between the job's steps, and when they have ended.
+        on_status: Called with the task's status between the job's steps, and once more after the last step.
     """
 
     stop: threading.Event | None = None
@@ -67,17 +67,18 @@ class RunOptions:
 
 @dataclass
 class OrganisationContext:
-    """The ledger client, stores, trainer and settings that an organisation's jobs share.
+    """The ledger client, blob stores, trainer and settings that all jobs of one organisation share.
 
-    `Participant` documents the fields that are also its arguments.
+    Fields that are not listed here are described as arguments of `Participant`.
 
     Attributes:
         notify: Callback for messages that the user should see at once; `on_wait` of `Participant`.
-        approvals: The check of whether the organisation's approvers allow a job.
-        create_if_counted: Callback that creates a task requested by this program, once its initial counts are complete.
-        follow: Context manager for a ledger client that reads task status from the local mirror; None without a mirror.
+        approvals: Checks whether the organisation's staff have approved or declined a task.
+        create_if_counted: Callback that takes the ID of a task that this program has requested, and creates the task if
+            the preliminary count of the organisations' records is complete.
+        follow: Opens a ledger client that reads from a local copy of the ledger; None if there is no such copy.
         logged: The latest value of each metric that the user's training code has logged, for the progress bar.
-        has_left: Whether the last job ended because the organisation left the network, or was dismissed.
+        has_left: Whether the last job ended because the organisation withdrew or was removed from the channel.
     """
 
     msp_id: str
@@ -110,14 +111,14 @@ class OrganisationContext:
 
     @property
     def table(self) -> OwnTable | None:
-        """The organisation's own table; None if its trainer has none."""
+        """The table of records on which this organisation trains; None if its training data are not a table."""
         return abilities(self.trainer).table
 
     def use(self, trainer: Trainer) -> None:
         """Make `trainer` the object that trains and evaluates models for this organisation from now on.
 
-        If the trainer supports it, it is told which records were held out before, where to keep its private files, and
-        which rules the organisation has set for the use of its table.
+        If the trainer supports it, it is given a folder for its private files, the organisation's privacy rules for
+        analyses, and the record of which duplicate examples were held out before, so that they stay held out.
         """
         self.trainer = trainer
         if not isinstance(trainer, NoData):
@@ -160,7 +161,7 @@ class OrganisationContext:
         return bool(owners)
 
     def dismissal(self) -> Dismissal:
-        """Return a detector of this organisation's withdrawal or removal from the channel."""
+        """Return an object that checks whether this organisation has withdrawn or was removed from the channel."""
         return Dismissal(self._has_left_on_ledger, self.is_dismissed)
 
     def leave(self, task: Task, how: str = "") -> None:
@@ -180,15 +181,16 @@ class OrganisationContext:
 
 
 class JobContext:
-    """The state that the roles of one job share. It refers to the organisation's context instead of copying it.
+    """The state that one organisation's trainer, validator and other roles share while they work on one task.
 
     Attributes:
-        organisation: The state that all of the organisation's jobs share.
+        organisation: The state that all of the organisation's jobs share, by reference.
         task: The task's specification.
-        options: What the caller has chosen for this job.
-        ledger: The organisation's ledger, or while the job runs, one that reads from its local copy.
-        trainer: The organisation's trainer, or the replacement that the task's kind of model provides.
-        approval: The digest of the approval with which the organisation joins.
+        options: The caller's options for this job.
+        ledger: The ledger client. While the job runs, it may be one that reads from a local copy of the ledger.
+        trainer: The organisation's `Trainer` object, wrapped in an adapter if the task's model needs one.
+        approval: The digest of the task description that the organisation's staff approved, or None. It is recorded on
+            the ledger when the organisation joins the task.
     """
 
     def __init__(self, organisation: OrganisationContext, task: Task, options: RunOptions) -> None:
@@ -225,7 +227,7 @@ class JobContext:
 
     @property
     def spending(self) -> Spending | None:
-        """The object that tracks this organisation's spent privacy budgets; None if this task spends none of them."""
+        """The tracker of spent privacy budgets; None unless this organisation trains with DP noise in this task."""
         spends = self.task.privacy is not None and self.msp_id in self.task.trainers
         return self.organisation.spending if spends else None
 

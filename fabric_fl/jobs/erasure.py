@@ -9,9 +9,10 @@ from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 
 
 def forget_secrets(private: Path) -> None:
-    """Delete the keys and retained masked updates of all masked tasks, and all copies of tables.
+    """Delete all secure aggregation keys, masked updates and copies of data tables from the folder `private`.
 
-    An organisation that has withdrawn never trains again, not even in tasks that are still running.
+    This is for an organisation that has withdrawn from the network. It never trains again, so even the files of
+    running tasks are deleted.
     """
     for task in tasks_with_keys(private):
         Journal(private, task).forget_masking()

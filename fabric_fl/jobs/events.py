@@ -22,7 +22,10 @@ _SUBMIT, _REVEAL = "updates:Submit", "updates:Reveal"
 
 
 class Wakeups:
-    """Count a task's chaincode events in a thread, and wake the job's loop. A lost stream costs one poll interval."""
+    """Listens to a task's chaincode events in a thread, so that a job can sleep until there is something to do.
+
+    The job also polls the ledger, so a broken event stream delays it by at most one polling interval.
+    """
 
     def __init__(self, ledger: FLLedger, task: str) -> None:
         self._ledger = ledger

@@ -68,10 +68,12 @@ class JournalError(FabricFLError):
 
 @dataclass(frozen=True)
 class UpdateEntry:
-    """An update that was trained, and what is needed to submit and to reveal it.
+    """The local record of this organisation's model update in a round, with what it needs to publish the update.
 
     Attributes:
-        opened: ID of the transaction that opened the round, if the masks are derived from it; otherwise "".
+        base: Digest of the global model that training started from.
+        nonce: The random value that hides the file's digest in the hash commitment that is submitted first.
+        opened: ID of the transaction that opened the round, if secure aggregation masks are derived from it; else "".
     """
 
     base: str
@@ -87,7 +89,15 @@ class UpdateEntry:
 
 @dataclass(frozen=True)
 class ScoreEntry:
-    """Scores that were committed to, and the nonce that opens them."""
+    """A validator's saved scores of a round's updates, kept so that it can publish them after publishing their hash.
+
+    Attributes:
+        result: The digest of the aggregation result that was scored.
+        nonce: The random value that was hashed with the scores.
+        scores: Each update's score, by participant.
+        metrics: The model's metrics on the validator's held-out records, in millionths.
+        new: Under the scoring rule `merit`, the part of each score that is not due to copying; otherwise None.
+    """
 
     result: str
     nonce: str
@@ -141,14 +151,16 @@ def tasks_with_keys(folder: Path) -> list[str]:
 
 
 class Journal:
-    """The journal of one organisation for one task.
+    """An organisation's local files for one task, from which its job resumes after a crash.
+
+    They include its updates, scores and secure aggregation key, and the models that it has aggregated.
 
     Args:
-        folder: the organisation's private folder; created if missing, readable only by its owner.
-        task: the task's id.
+        folder: The organisation's private folder; created if missing, readable only by its owner.
+        task: The task's ID.
 
     Raises:
-        JournalError: the folder cannot be created.
+        JournalError: The folder cannot be created.
     """
 
     def __init__(self, folder: Path, task: str) -> None:
@@ -166,7 +178,7 @@ class Journal:
         return self._folder / f"{round_number:08d}"
 
     def computed(self, rounds: Iterable[int]) -> list[int]:
-        """Return those of `rounds` for which the journal holds a locally computed model or server state."""
+        """Return the round numbers in `rounds` whose local folder holds an aggregated model or optimiser state."""
         return [
             number
             for number in rounds
@@ -190,9 +202,10 @@ class Journal:
     def record_update(
         self, round_number: int, base: str, blob: UpdateBlob | MaskedBlob | MaskedUpdateBlob, opened: str = ""
     ) -> UpdateEntry:
-        """Record an update with a new nonce; blob and nonce are on the disk when this returns.
+        """Save a round's model update to disk with a new nonce for its hash commitment, and return the saved record.
 
-        The JSON file is written last, so its presence says that the blob is complete.
+        `base` is the digest of the model that was trained from, and `opened` is as in `UpdateEntry`. The JSON record is
+        written last, so its presence shows that the update's file is complete.
         """
         path = self.update_path(round_number)
         with writing(path):
@@ -206,7 +219,7 @@ class Journal:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Hold an exclusive lock on the task's folder: there must never be two masked updates for one round."""
+        """Hold an exclusive lock on the task's folder, so that two processes cannot both mask a round's update."""
         with writing(self._folder), (self._folder / "lock").open("w") as file:
             lock(file, wait=True)
             yield
@@ -254,13 +267,16 @@ class Journal:
                     path.unlink(missing_ok=True)
 
     def forget_masking(self) -> None:
-        """Remove the private key of a task that is over, and its masked updates."""
+        """Delete this task's secure aggregation key and the local copies of its published masked updates."""
         self.forget_masked()
         with writing(self._folder):
             (self._folder / _MASKING).unlink(missing_ok=True)
 
     def scores(self, round_number: int, attempt: int) -> ScoreEntry | None:
-        """Return the scores and nonce that this validator recorded in one attempt of a round, or None."""
+        """Return this validator's saved scores of a round's updates; None if there are none.
+
+        `attempt` numbers the tries at aggregating the round, which is repeated if too few validators got some updates.
+        """
         fields = _read_json_object(self._round_folder_path(round_number) / f"scores-{attempt}.json")
         return None if fields is None else ScoreEntry(**fields)
 

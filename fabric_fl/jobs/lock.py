@@ -36,7 +36,7 @@ _thread_state = threading.local()
 
 
 class JobRunningError(FabricFLError):
-    """Another process takes part in the task from the same private folder."""
+    """Another process is already running this organisation's job for the task, using the same private folder."""
 
     code = "FL-JOB-RUNNING"
     remedy = (

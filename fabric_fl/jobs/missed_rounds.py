@@ -9,7 +9,7 @@ from fl_chaincode.records import COMMITTED, Settlement
 
 
 class MissedRounds:
-    """Watch the rounds that ran during an outage, and report those that were committed without this organisation."""
+    """Notifies the user of rounds that were committed without this organisation during a ledger or store outage."""
 
     def __init__(self, context: JobContext) -> None:
         self._context = context

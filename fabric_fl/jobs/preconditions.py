@@ -19,7 +19,7 @@ logger = logging.getLogger(__name__)
 
 
 class NotNamedError(FabricFLError):
-    """A task that this organisation has no part in."""
+    """The task names this organisation neither as a trainer nor as a validator."""
 
     code = "FL-TASK-NOT-NAMED"
     remedy = "Ask the task's creator, or only fetch its models: `fabric-fl models fetch TASK --out FILE`."
@@ -28,10 +28,11 @@ class NotNamedError(FabricFLError):
 def require_ready(context: JobContext) -> None:
     """Check before a job starts that the organisation can and may take part in the task; raise an error if not.
 
-    The organisation must be a trainer or validator, and its privacy budgets must allow the task. For a trainer in a
-    task on tables, the task must also follow its analysis plan and agree with the record counts collected before it,
-    and the trainer's table must fit its schema. If the ledger shows less privacy budget spent than the local record
-    does, the ledger is corrected.
+    The organisation must be a trainer or a present, elected or proposed validator, and its privacy budgets must allow
+    the task. If the ledger shows less privacy budget spent than the local record does, the ledger is corrected.
+
+    A trainer in a task on tables checks three more things: that the task follows its analysis plan, that the task's
+    record counts are those that the organisations reported, and that its own table fits the task's schema.
     """
     member, task = context.organisation, context.task
     waived(context.options.accept)  # A misspelt name must not show only in round 3.
@@ -78,7 +79,11 @@ def _require_role(member: OrganisationContext, task: Task) -> None:
 
 
 def _require_noise(member: OrganisationContext, task: Task) -> None:
-    """Reject training without differential privacy if the organisation has privacy budgets."""
+    """Raise an error if this organisation has privacy budgets, but would train in a task that none of them covers.
+
+    A budget covers a task that uses differential privacy and has the budget's purpose. A preliminary task that only
+    counts records is always allowed.
+    """
     if member.msp_id not in task.trainers or task.model.kind == COUNTS:
         return
     budgets = [budget.purpose for budget in member.ledger.budgets(member.msp_id)]

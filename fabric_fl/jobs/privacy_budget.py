@@ -136,7 +136,7 @@ class SpentFile:
             yield
 
     def _is_ephemeral(self) -> bool:
-        """Return whether the file would be lost with its container while the private folder survives."""
+        """Return whether the file is at a default path that is lost with this container, unlike the private folder."""
         return (
             not self.named
             and portability.is_on_container_overlay(self.path)
@@ -199,7 +199,8 @@ class Spending:
     def set_stated_epsilon(self, budget: Budget, epsilon: float) -> Budget:
         """Record that at least `epsilon` of a privacy budget is spent, on the ledger and locally; return the budget.
 
-        The user states this amount, for example after the local record was lost. A higher amount on the ledger is kept.
+        This is for an amount that the user enters by hand, for example because the local file of spent amounts was
+        lost. If the ledger already shows more as spent, the ledger's amount is kept.
         """
         stated = spent_at(budget, epsilon)
         if stated != budget.spent:

@@ -42,10 +42,10 @@ _DAY_S = 86_400.0
 
 @dataclass
 class ExpiredRounds:
-    """The progress of deleting the rounds that are past a task's horizon.
+    """A record of how far the files of a task's old rounds have been deleted from this organisation's blob store.
 
     Attributes:
-        rounds: The number of rounds examined so far.
+        rounds: The number of old rounds examined so far.
         left: Digests of those rounds' blobs that remain in the store, because they are needed or could not be deleted.
         unsettled: Digests of those rounds' models whose loss is not yet known, by round number.
         best: Digest of the model with the lowest loss among those rounds; empty while no loss is known.
@@ -60,11 +60,13 @@ class ExpiredRounds:
 
 
 class Retention:
-    """Delete rounds that are past a task's horizon from the organisation's store and private folder.
+    """Deletes the files of a task's old rounds from this organisation's blob store and private folder.
+
+    The rounds of the task's newest `horizon_rounds` models are kept.
 
     Args:
         context: The job's context.
-        publisher: The model publisher, which is synced to disk before anything is deleted.
+        publisher: Writes committed models to the blob store. Its files are flushed to disk before anything is deleted.
     """
 
     def __init__(self, context: JobContext, publisher: ModelPublisher) -> None:
@@ -78,11 +80,11 @@ class Retention:
         self._warned = -math.inf
 
     def act(self, status: TaskStatus, *, waits: bool = True, completely: bool = False) -> None:
-        """Free disk space by deleting the updates and models of old rounds from this organisation's blob store.
+        """Free disk space by deleting the updates and models of old rounds from the blob store and the private folder.
 
-        The rounds of the task's newest `horizon_rounds` models are kept. Deletion waits until a batch of older rounds
-        has accumulated. A deletion that the store rejects is logged once a day. It is retried at the next call, as is a
-        deletion that could not reach the store.
+        The rounds of the task's newest `horizon_rounds` models are kept. After the first deletion, and until the task
+        has finished, deletion waits for a batch of older rounds to accumulate. A deletion that the store rejects is
+        logged once a day. It is retried at the next call, as is a deletion that could not reach the store.
 
         Args:
             status: The task's current status.
@@ -207,11 +209,10 @@ class Retention:
         return header.metadata.get("task") == self._context.task.id
 
     def _track_best(self, number: int, expired: ExpiredRounds) -> None:
-        """Mark round `number`'s model as the best, which is never deleted, if its loss is the lowest so far.
+        """Protect the model of the old round `number` from deletion if its loss is the lowest so far.
 
-        The mark is stored in `expired`, the record of clean-up progress. The loss is read from the round's
-        `Settlement`, the ledger record of its payments and metrics. In any case, the round is removed from
-        `expired.unsettled`, the old rounds whose loss has not been looked at yet.
+        The loss is read from the ledger's record of the round's payments and metrics, and the best model is noted in
+        `expired`. In any case, the round is removed from `expired.unsettled`, the rounds whose loss is still unknown.
         """
         digest = expired.unsettled.pop(str(number))
         try:
@@ -225,9 +226,9 @@ class Retention:
             expired.best, expired.loss = digest, loss * 1e6
 
     def _delete_unneeded_blobs(self, needed: frozenset[str], expired: ExpiredRounds) -> None:
-        """Delete the old rounds' files that `expired.left` lists from the blob store, except those that must be kept.
+        """Delete old rounds' files from the blob store, and remove their digests from the to-do list `expired.left`.
 
-        Kept are the digests in `needed`, the best model, and models whose loss is not known yet.
+        The files in `needed`, the best model, and models whose loss is not known yet are kept.
         """
         for digest in tuple(expired.left):
             if digest not in (expired.best, *expired.unsettled.values()) and digest not in needed:

@@ -20,10 +20,11 @@ _MAX_OUTAGE_S = 86_400.0
 
 
 class StoreOutage:
-    """The retry policy for unavailable blob stores and missing blobs, with a time limit for each.
+    """Decides how long a job keeps retrying when a blob store is unreachable, or when no store has a file.
 
     Args:
-        patience_s: Seconds for which a blob may be missing while every store responds.
+        patience_s: Seconds to wait for a missing file while every store responds. An unreachable store is given a day,
+            or this time if it is longer.
         notify: Callback that receives a message whenever the reason for waiting changes.
     """
 
@@ -34,7 +35,10 @@ class StoreOutage:
         self._reported = ""
 
     def raise_unless_transient(self, error: BlobStoreError) -> None:
-        """Return if the caller should retry; raise the error if the outage has exceeded its time limit."""
+        """Raise a blob store's `error` if the outage has exceeded its time limit; otherwise return, for a retry.
+
+        The user is notified whenever the reason for waiting changes.
+        """
         answers = isinstance(error, BlobUnavailableError) and not error.away
         if (self._missing if answers else self._away).has_timed_out():
             raise error

@@ -38,7 +38,7 @@ _REFUSALS = 5  # the same refusal so often in a row is not a race that reading a
 
 
 class Job:
-    """One organisation's run of one task, as trainer, validator and settler.
+    """One organisation's work on one task: training, validating rounds and triggering the payment of rewards.
 
     Raises:
         FabricFLError: The organisation cannot, or must not, take part.
@@ -185,7 +185,10 @@ def _cancellation_notice(status: TaskStatus) -> str:
 
 
 class _Refusals:
-    """Distinguish transactions rejected because of a race or a suspension from those that will always be rejected."""
+    """Counts a job's consecutive rejected transactions, to stop the job if the same rejection keeps recurring.
+
+    A single rejection is harmless: it usually means that another organisation changed the ledger first.
+    """
 
     def __init__(self, ledger: FLLedger, msp_id: str) -> None:
         self._ledger, self._msp_id = ledger, msp_id

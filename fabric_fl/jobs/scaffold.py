@@ -40,14 +40,15 @@ from fl_chaincode.records import Model
 
 @dataclass(frozen=True)
 class _State:
-    """The SCAFFOLD state that an organisation stores after training for one global model.
+    """What an organisation stores after a round of training, to compute its next SCAFFOLD gradient correction.
 
     Attributes:
-        number: The number of that model.
-        correction: The correction h that was used in training.
-        update: The update s that was sent.
-        length: The organisation's steps times the learning rate; 0 once `correction` includes this round.
-        weight: The weight to which `correction` is normalised; 0 before the first round.
+        number: The number of the global model that the round produces.
+        correction: The gradient correction h that was used in training.
+        update: The model update s that the organisation sent.
+        length: The number of local steps times the learning rate; 0 once `correction` has been updated for this round.
+        weight: The divisor that normalises the rounds' weighted changes to `correction`; 0 before the first round. It
+            is at least the largest aggregation weight that the organisation has had so far.
     """
 
     number: int
@@ -58,10 +59,10 @@ class _State:
 
 
 class Scaffold:
-    """An organisation's SCAFFOLD correction (its control variate minus the global one) in one task.
+    """Computes and stores an organisation's SCAFFOLD correction (its control variate minus the global one) in a task.
 
-    A task without `training.v` uses the formula of earlier fabric-fl versions, which takes the organisation's update
-    before clipping and its own number of training steps.
+    A task from an earlier release has no version number (`v`) in its training settings. It keeps that release's
+    formula, which takes the organisation's update before clipping and its own number of training steps.
     """
 
     def __init__(self, context: JobContext) -> None:
@@ -112,7 +113,11 @@ class Scaffold:
         self._caught_up = newest
 
     def _state_after_round(self, state: _State) -> _State:
-        """Return the state with its gradient correction updated by this organisation's update minus the mean update."""
+        """Return the SCAFFOLD state with its gradient correction updated for the round that produced `state.number`.
+
+        The correction moves by a multiple of this organisation's update minus the round's mean update. It stays the
+        same if it already covers that round, the update was not included, or the round's models were deleted.
+        """
         record = self._context.models.record(state.number)
         mean = self._mean_update(record) if state.length and self._context.msp_id in record.included else None
         if mean is None:

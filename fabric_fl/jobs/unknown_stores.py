@@ -15,10 +15,12 @@ _MAX_POLL_GAP_S = 3.0
 
 
 class UnknownStores:
-    """Warn about trainers with an unknown store, and fail the job if no other store supplies their update in time.
+    """Warns when participant.json does not list a trainer's blob store, so that its update cannot be fetched.
+
+    The job fails if no other organisation's store supplies that update within a minute.
 
     Args:
-        notify: Callback that receives a warning for each model that is held up.
+        notify: Callback that receives the warnings.
         clock: Monotonic clock, in seconds.
     """
 

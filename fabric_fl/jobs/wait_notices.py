@@ -28,11 +28,11 @@ class Waiting(str):
 
 
 class Announcer:
-    """Say for whom a task waits, whenever that changes, and whose updates were refused.
+    """Sends the user notices of which organisations a task is waiting for, and whose model updates were rejected.
 
     Args:
         ledger: The ledger client, which also supplies the organisations' names.
-        msp_id: This organisation's MSP ID, which is omitted from the notices.
+        msp_id: This organisation's MSP ID, which is omitted from the lists of awaited organisations.
         notify: Callback that receives each notice.
     """
 
@@ -101,10 +101,9 @@ class Announcer:
                 self._notify(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
 
     def _without_own_organisation(self, wait: Wait) -> Wait:
-        """Return a copy of `wait`, which lists the organisations that a task waits for, without this organisation.
+        """Remove this organisation from a list of those that a task waits for, so that a job never waits for itself.
 
-        A running job thus never reports that it waits for itself. A `Standstill`, which means that the task cannot
-        continue whichever jobs are running, is returned unchanged.
+        The result is a new `Wait`. A `Standstill`, the kind of wait that no running job can end, is returned unchanged.
         """
         if isinstance(wait, Standstill):  # this job cannot end it, so it concerns this organisation too
             return wait
@@ -114,7 +113,7 @@ class Announcer:
 
 
 def awaiting_creation_notice(task: str, sponsor: str, ledger: FLLedger) -> str:
-    """Return the message that all organisations have counted their records, and the task now waits to be created."""
+    """Return the notice that the records are counted, and that the organisation `sponsor` has yet to create `task`."""
     return Waiting(
         with_names(f"the initial counts are complete; {task} waits for " + called(sponsor) + " to create it", ledger)
     )

@@ -36,11 +36,11 @@ _LOOK_S = 0.1
 def run(
     member: OrganisationContext, task: str, options: RunOptions, then: Callable[[Task], None] | None = None
 ) -> CommittedModel:
-    """Take part in a task, including the record counts before it and any follow-up tasks. Return its newest model.
+    """Take part in a task until it ends, and return its newest model.
 
-    If several processes train together for the organisation, only one of them sends transactions. When the task has
-    ended, that process passes it to the callback `then`, unless the job was stopped or the organisation has left the
-    network.
+    This includes any preliminary task that counts the organisations' records, and any follow-up tasks. Afterwards the
+    callback `then` is called with the task, unless the job was stopped or the organisation has left the network. If
+    several processes train together for the organisation, only one of them sends transactions and calls `then`.
     """
     member.has_left = False
     together = abilities(member.trainer).together  # several processes that train as one
@@ -67,12 +67,11 @@ def run_initial_counts(member: OrganisationContext, task: str, options: RunOptio
 
 
 def count_in_one_rank(member: OrganisationContext, task: str, counts: Task, options: RunOptions) -> bool:
-    """Take part in the record counts that precede a task, in a process (rank) of a distributed training run.
+    """Take part in counting the records before a task is created, and return whether the task exists afterwards.
 
-    Return whether the task has been created afterwards.
-
-    Ranks may belong to the same organisation or to different ones. So every rank tries to take part, rank 0 first. If
-    another rank is already counting for the same organisation, this one only waits for the task.
+    This may be called in every process (rank) of a distributed training run. Ranks can belong to the same organisation
+    or to different ones, so each tries to take part, rank 0 first. If another rank is already counting for the same
+    organisation, this one only waits for the task to be created.
     """
     if rank():
         (options.stop or threading.Event()).wait(_HEAD_START_S)
@@ -100,7 +99,11 @@ def await_settlement(member: OrganisationContext, task: Task, stop: threading.Ev
 
 
 def await_task(member: OrganisationContext, task: str, counts: Task, stop: threading.Event | None) -> bool:
-    """Wait until a task is created after its initial record counts; False if the job stops or the member leaves."""
+    """Wait until `task` is created, which happens after the preliminary task `counts` has counted the records.
+
+    Return True once it exists, and False if `stop` is set or this organisation leaves the network first. If this
+    program requested the task, it creates the task itself.
+    """
     waiting, dismissal = stop or threading.Event(), member.dismissal()
     find = partial(member.outage.call_with_retry, partial(member.ledger.find_task, task), stop)
     create = partial(member.outage.call_with_retry, partial(member.create_if_counted, task), stop)
@@ -140,7 +143,7 @@ def _run_as_only_job(member: OrganisationContext, task: str, options: RunOptions
 
 
 def _follow_up(member: OrganisationContext, task: Task, options: RunOptions) -> None:
-    """Take part in any further tasks, such as survival curves, that this task's statistical analysis plan asks for."""
+    """Take part in the tasks that follow a statistical analysis, such as survival curves, if its plan asks for any."""
     follow_up = kind_of(task.model.kind).follow_up
     if not follow_up or member.msp_id not in (*task.trainers, *task.validators) or options.is_stopped:
         return

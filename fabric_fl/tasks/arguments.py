@@ -217,7 +217,10 @@ def _convert_optimizers(fields: dict[str, Any]) -> None:
 
 
 def _merge_settings(fields: dict[str, Any], part: str, settings: Mapping[str, Any], source: str) -> None:
-    """Merge an optimizer's settings into the dict `fields[part]`, and reject values that contradict it."""
+    """Add an optimizer's `settings` to the dict `fields[part]`; raise an error if the two give conflicting values.
+
+    `source` names the argument from which the settings came, for the error message.
+    """
     given = fields.get(part, {})
     if twice := [name for name in settings if name in given and given[name] != settings[name]]:
         raise _argument_error(f"{source} and {part} give different values for {twice[0]}; leave out one of them")

@@ -1,4 +1,4 @@
-"""Finish a task whose cancellation was requested, by aborting its round on the ledger if it has no update yet."""
+"""End a cancelled task at once by aborting its current round, if no trainer has submitted an update to it yet."""
 
 from __future__ import annotations
 

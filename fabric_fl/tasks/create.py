@@ -63,18 +63,20 @@ def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[str]:
 def checked_draft(
     ledger: FLLedger, msp_id: str, draft: TaskDraft, *, accept: Accept = False
 ) -> tuple[TaskDraft, list[str]]:
-    """Check a task draft against the ledger; return it with MSP IDs for names, and warnings for its creator.
+    """Check that a drafted task can be created; return the completed draft and a list of warnings for its creator.
 
-    Call this before any organisation works for the task.
+    In the returned draft, organisations' names are replaced by MSP IDs. Call this before any organisation works for the
+    task.
 
     Args:
         ledger: The ledger, which is only read.
-        msp_id: The creator, who pays the reward budget.
-        draft: The task.
-        accept: The checks to waive.
+        msp_id: MSP ID of the creator, who pays the reward budget.
+        draft: The task to check.
+        accept: The names of the safety checks to skip; True skips all.
 
     Raises:
-        FabricFLError: A name is unknown, tokens are missing, or the task would reveal too much.
+        FabricFLError: An organisation's name is unknown, the creator has too few tokens, or the task would reveal a
+            single organisation's update or totals.
     """
     draft = resolve(ledger, draft)
     require_funds(ledger, msp_id, draft)
@@ -85,9 +87,10 @@ def checked_draft(
 
 
 def require_funds(ledger: FLLedger, msp_id: str, draft: TaskDraft) -> None:
-    """Raise an error if a new task's creator has too few tokens for its rewards. An existing task always passes.
+    """Raise an error if the creator has too few tokens for a new task's rewards, unless the task already exists.
 
-    Call this before the organisations count their records, so that none works for a task that cannot be created.
+    Call this before starting the preliminary task that counts the organisations' records, so that no organisation works
+    for a task that cannot be created.
 
     Raises:
         LedgerRefused: FL-TOKEN-FUNDS, with the number of missing tokens and the command that issues them.

@@ -105,9 +105,9 @@ def _declare_once(
 
 
 def is_plain(declaration: Declaration, data: Path) -> bool:
-    """Return whether a data declaration's digest is this file's plain SHA-256, as older fabric-fl releases wrote it.
+    """Return whether the ledger's record of a data set identifies the file `data` by its unkeyed SHA-256.
 
-    Current releases declare a keyed digest (HMAC) instead.
+    Older releases of fabric-fl wrote such records. Current releases use a keyed digest (HMAC) instead.
     """
     return declaration.digest == plain_digest(data)
 

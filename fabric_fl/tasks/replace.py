@@ -97,10 +97,10 @@ def replace_task(
 
 
 def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
-    """Return a replacement task's draft with the record counts (histograms) that it needs; None until they exist.
+    """Add histograms of the organisations' data to the draft of a task that replaces another, and return the draft.
 
-    The counts of the task that is replaced are reused if the table schema is the same. Otherwise `count_data` starts a
-    preliminary task that counts the records again.
+    The old task's histograms are reused if the table schema is the same. Otherwise a preliminary task is started to
+    compute them, and the result is None until it has done so. A draft that needs no histograms is returned as it is.
 
     Raises:
         The same errors as `count_data`.

@@ -93,10 +93,11 @@ def _as_task_record(spec: Mapping[str, Any], existing: Task) -> dict[str, Any] |
 
 
 def _with_original_defaults(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) -> dict[str, Any]:
-    """Return `spec` with the fields named in `defaults` set to the values that the existing task was given.
+    """Return a task specification with its default values replaced by those of the task already created from it.
 
-    The task file omits those fields, so this keeps an unchanged file equal to its task if a release changes a default.
-    If `spec` differs from the existing task in its other fields, it is returned unchanged.
+    An unchanged task file thus still matches its task after a new release of fabric-fl has changed a default.
+    `defaults` names the fields that the file omits. If `spec` differs from `existing` in its other fields, it is
+    returned unchanged.
     """
     wanted = _as_task_record(spec, existing)
     if wanted is None:  # the contract says what is wrong with it

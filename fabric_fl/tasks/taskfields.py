@@ -258,7 +258,7 @@ def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _with_privacy_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a task's fields with the defaults for DP-SGD tasks filled in, such as fewer rounds."""
+    """Return a task's fields with omitted ones set to the defaults for differentially private training (DP-SGD)."""
     defaults = {name: deepcopy(field.private) for name, field in FIELDS.items() if field.private is not None}
     parts = {
         name: default | given[name]

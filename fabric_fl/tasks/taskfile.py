@@ -89,12 +89,12 @@ class TaskDraft:
     uninherited: Callable[[], TaskDraft] | None = field(default=None, repr=False, compare=False)
 
     def with_terms(self, terms: DataSpec) -> TaskDraft:
-        """Return a copy of this task draft with `terms` as its `DataSpec`: the table schema and column histograms.
+        """Return a copy of this task draft that uses the table schema and column histograms in `terms`.
 
         Unless the user supplied the model's architecture and initial weights, both are rebuilt to fit `terms`.
 
         Raises:
-            FabricFLError: The requested model cannot be built from these counts.
+            FabricFLError: The requested model cannot be built from these histograms.
         """
         spec = self.spec | {"data": terms.to_text()}
         if self.request is None:

@@ -1,4 +1,6 @@
-"""`Question`: a main task together with its helper tasks (record counts, survival curves, model comparison).
+"""Find the tasks that belong together: a main task, the task that counts records before it, and its follow-up tasks.
+
+Together they answer one question of an analyst (`Question`). If the main task's ID is NAME, their IDs are:
 
     NAME-data, NAME-data-2    the initial counts, exact or rounded to multiples of three
     NAME                      the task that gives the result
@@ -27,7 +29,7 @@ _CURVES_ENDING, _BENEFIT_ENDING = "-curves", "-worth"
 
 
 class Tasks(Protocol):
-    """The ledger queries that `Question` needs. `FLLedger` provides them, from a network or from a local copy."""
+    """The interface for looking up tasks and their progress. `FLLedger` provides it, from a network or a local copy."""
 
     def find_task(self, task: str, /) -> Task | None:
         """Return the task with this ID; None if there is none."""
@@ -38,7 +40,7 @@ class Tasks(Protocol):
         ...
 
     def head(self, task: str, /) -> Head:
-        """Return a task's head record, which has its status and its newest model."""
+        """Return the ledger's record of a task's progress, which has its status and its newest model."""
         ...
 
     def withdrawal(self, task: Task, /) -> str:
@@ -47,11 +49,14 @@ class Tasks(Protocol):
 
 
 class Question:
-    """A question as the ledger has it now. Each part is read once, when it is first used.
+    """A view of the group of ledger tasks that together answer one question of an analyst.
+
+    The main task computes the result. A preliminary task may count the organisations' records before it, and follow-up
+    tasks may compute survival curves or compare the model with local ones. Each task is read once, on first use.
 
     Args:
-        ledger: The ledger that holds the question's tasks.
-        name: The name that people use: the ID of the task that gives the result.
+        ledger: The ledger that holds the tasks.
+        name: The ID of the main task, which is also the question's name.
     """
 
     def __init__(self, ledger: Tasks, name: str) -> None:
@@ -60,7 +65,7 @@ class Question:
 
     @classmethod
     def of(cls, ledger: Tasks, task: Task | str) -> Self:
-        """Return the `Question` (a main task with its helper tasks) that contains `task`, a `Task` or an ID."""
+        """Return the `Question`, a group of related tasks, to which `task` belongs. `task` is a `Task` or its ID."""
         record = ledger.find_task(task) if isinstance(task, str) else task
         return cls(ledger, str(task) if record is None else name_of(record))
 
@@ -89,7 +94,7 @@ class Question:
 
     @property
     def tasks(self) -> tuple[Task, ...]:
-        """The main task and its existing helper tasks, in the order in which they run."""
+        """The main task and the tasks that prepare it or follow it up, as far as they exist, in running order."""
         return tuple(task for task in (self.counts, self.task, self.curves, self.benefit) if task is not None)
 
     @property
@@ -108,10 +113,13 @@ class Question:
 
     @cached_property
     def state(self) -> str:
-        """The main task's state: running, finished, cancelled, or counting (records are counted before it exists).
+        """The main task's status: `running`, `finished`, `cancelled` or `counting`.
+
+        `counting` means that the main task is still to be created, after a preliminary task that counts the
+        organisations' records. If that preliminary task is cancelled or withdrawn, the status is `cancelled`.
 
         Raises:
-            LedgerRefused: Neither the main task nor the preliminary task that counts records is on the ledger.
+            LedgerRefused: Neither the main task nor the preliminary task is on the ledger.
         """
         head = self._ledger.head(self.current.id)
         if self.task is not None:
@@ -126,13 +134,17 @@ class Question:
 
     @property
     def has_ended(self) -> bool:
-        """Whether the main task and its existing follow-up tasks have ended, or the main task will never be created."""
+        """Whether nothing is left to run: neither the main task, nor the tasks that prepare it or follow it up.
+
+        This includes a main task that will never be created because its preliminary task was cancelled or withdrawn. It
+        is False if neither of the two is on the ledger.
+        """
         if not self.exists or self.state in (COUNTING, RUNNING):
             return False
         return not any(self._ledger.head(task.id).status == RUNNING for task in (self.curves, self.benefit) if task)
 
     def _find_own_task(self, *ids: str) -> Task | None:
-        """Return the first task with one of these IDs that is a helper of this main task; None if there is none.
+        """Return the first task with one of these IDs that prepares or follows up the main task; None if none does.
 
         A matching ID is not enough, because any member can create an unrelated task under that ID.
         """
@@ -141,7 +153,7 @@ class Question:
 
 
 def name_of(task: Task) -> str:
-    """Return the name of the question (group of related tasks) to which a task belongs: the main task's ID."""
+    """Return the ID of the main task that `task` prepares or follows up; its own ID if it is a main task."""
     return question_name(task.id, task.model.kind, task.data)
 
 
@@ -161,12 +173,12 @@ def question_name(task: str, kind: str, data: str | None = None) -> str:
 
 
 def counted_task(counting: str) -> str:
-    """Return the main task's ID, given the ID of the task that collects its initial counts."""
+    """Return the ID of a main task, given the ID of the preliminary task that counts the organisations' records."""
     return counting.removesuffix(next((ending for ending in _COUNTS_ENDINGS.values() if counting.endswith(ending)), ""))
 
 
 def follows_result(task: Task) -> bool:
-    """Return whether a task follows up a main task, to compute survival curves or to compare it with local models."""
+    """Return whether `task` follows up another task, to compute survival curves or a comparison with local models."""
     return task.model.kind != COUNTS and name_of(task) != task.id
 
 
@@ -203,10 +215,10 @@ def _plans_curves(data: str | None) -> bool:
 
 
 def require_not_ended(ledger: Tasks, counting: Task) -> None:
-    """Raise an error if the main task that should follow the record-counting task `counting` will never be created.
+    """Raise an error if the preliminary task `counting`, which counts records, will never lead to its main task.
 
     Raises:
-        FabricFLError: The counting was cancelled, or the creator withdrew the request (FL-TASK-ENDED).
+        FabricFLError: The preliminary task was cancelled, or its creator withdrew it (FL-TASK-ENDED).
     """
     question = Question.of(ledger, counting)
     if question.task is None and question.state == CANCELLED:

@@ -34,7 +34,7 @@ def fetch_model(ledger: FLLedger, reader: BlobReader, task: str, number: int | N
 
 
 def exists(task: str, fetch: Fetch | None) -> bool:
-    """Return whether a task exists, by trying to fetch its initial model."""
+    """Return whether a task exists, by trying to fetch its initial model; False on any failure, or without `fetch`."""
     try:
         return fetch is not None and fetch(task, 0) is not None
     except FabricFLError:

@@ -55,7 +55,7 @@ class PairMask:
         )
 
     def replacing(self, other: Self) -> Self:
-        """Return a mask that, added to values masked with `other`, leaves them masked with this mask instead."""
+        """Return this mask minus the mask `other`: adding it to masked values swaps `other` for this mask."""
         return type(self)(self.added + other.subtracted, self.subtracted + other.added)
 
     def apply(self, values: Int32) -> None:

@@ -95,5 +95,5 @@ def masked_blob(header: UpdateHeader, weighting: UpdateWeighting, delta: Tensors
 
 
 def replace_mask(blob: MaskedBlob, header: UpdateHeader, old: PairMask, new: PairMask) -> MaskedBlob:
-    """Return the member's update with the mask of one round replaced by the mask of another."""
+    """Return a masked update with its secure aggregation mask `old` replaced by `new`, to send in another round."""
     return MaskedBlob(header, blob.shift, _apply_mask(blob.tensors, new.replacing(old)))

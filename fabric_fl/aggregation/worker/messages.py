@@ -62,12 +62,12 @@ def result_from_json(value: Json) -> AggregationResult:
 
 
 def file_to_json(file: BlobFile) -> Json:
-    """Serialise a blob file's path, digest, size and fingerprint."""
+    """Convert a `BlobFile`, the description of a local file without its content, to a JSON object."""
     return _paths_to_strings(asdict(file))
 
 
 def file_from_json(value: Json) -> BlobFile:
-    """Rebuild a `BlobFile` from its serialised path, digest, size and fingerprint."""
+    """Rebuild a `BlobFile`, the description of a local file, from the JSON object that `file_to_json` made."""
     return BlobFile(Path(value["path"]), value["digest"], value["size"], _file_fingerprint_from_json(value))
 
 

@@ -1,1 +1,1 @@
-"""An organisation's roles in a round: trainer, validator, scorer, publisher and settler."""
+"""An organisation's roles in a round: training, validating, scoring updates, publishing models and paying rewards."""

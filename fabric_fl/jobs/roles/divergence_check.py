@@ -23,7 +23,7 @@ _MAX_DIVERGED_ROUNDS = 3
 
 
 class DivergenceCheck:
-    """Compare each round's model with its base on this organisation's holdout.
+    """Detects diverging training: a new model whose held-out loss is far higher than the previous model's.
 
     Args:
         context: The job's context.

@@ -23,11 +23,11 @@ Parts = Mapping[str, Rehearsal]
 
 @dataclass(frozen=True)
 class RehearsalResult:
-    """The result of a masking rehearsal.
+    """The result of a test of secure aggregation, in which each member of a group masks a vector of zeros.
 
     Attributes:
         group: The MSP IDs of the group's members.
-        wrong: The reason for each member that masked incorrectly; empty if the sum is zero.
+        wrong: For each member that masked incorrectly, what it did wrong; empty if the masks cancelled.
     """
 
     number: int
@@ -79,10 +79,11 @@ def rehearse_masks(
 
 
 def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
-    """Yield (member, reason) for each member that caused a failed secure aggregation test, in which all mask zeros.
+    """Yield (member, reason) for each member to blame for a failed test of secure aggregation.
 
-    After a failed test, members publish that test's pairwise secrets. A member is at fault if its masked values cannot
-    be reproduced from its secrets, or if most other members derived a different shared secret than it did.
+    In the test, every member masks a vector of zeros. If the sum is not zero, the members publish the test's pairwise
+    secrets. A member is to blame if its masked vector cannot be reproduced from its secrets, or if it disagrees with
+    most other members about the secret that it shares with them.
     """
     for member, part in parts.items():
         secrets = {other: bytes.fromhex(secret) for other, secret in (part.secrets or {}).items()}
@@ -102,9 +103,10 @@ def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
 
 
 def _rehearsal_number(ledger: FLLedger, task: str, group: tuple[str, ...], me: str) -> int:
-    """Return the sequence number of the secure aggregation test run that the organisation `me` should take part in.
+    """Return the number of the test of secure aggregation that the organisation `me` should take part in next.
 
-    That is its masking group's newest test run if `me` has not yet taken part in it, and otherwise the next number.
+    A group's tests are numbered from 1. If `me` has not yet taken part in the newest test, this is that test's number.
+    Otherwise it is the next number, which starts a new test.
     """
     published = [
         (record.number, record.participant)
@@ -136,7 +138,11 @@ def _await_records(
     complete: Callable[[Rehearsal], bool],
     wait: Callable[[str], bool],
 ) -> dict[str, Rehearsal]:
-    """Poll the ledger until each group member's record of a masking test is complete, and return the records."""
+    """Wait for every group member's ledger record of secure aggregation test `number`; return them by MSP ID.
+
+    A record counts once `complete` accepts it. Between polls, `wait` is called with the missing members' MSP IDs. If it
+    returns False, MaskingError is raised.
+    """
     while True:
         parts = {part.participant: part for part in ledger.records(Rehearsal, {"task": task, "number": number})}
         missing = [member for member in group if member not in parts or not complete(parts[member])]

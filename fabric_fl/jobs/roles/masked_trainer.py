@@ -47,13 +47,13 @@ class _EarlierUpdate(NamedTuple):
 
 
 class MaskedRole:
-    """Do the masking for an organisation that trains in a masked task.
+    """A trainer's steps in a task with secure aggregation: join with a key, then mask and publish each update.
 
     Args:
         context: The job's context.
-        publisher: The model publisher, which is synced to disk before an update is published.
-        train: Function of `j` and the round number that trains from model j - 1. The same `j` gives the same result.
-        scaffold: The SCAFFOLD state, which receives each update as it enters the sum; None without SCAFFOLD.
+        publisher: Writes committed models to the blob store. Its files are flushed before an update is published.
+        train: `train(j, round_number)` trains locally from global model j - 1. The same `j` gives the same result.
+        scaffold: The SCAFFOLD state, which is given each update as quantised for the sum; None without SCAFFOLD.
     """
 
     def __init__(
@@ -87,10 +87,10 @@ class MaskedRole:
         context.done("joined", status.round.number)
 
     def join_again(self, status: TaskStatus) -> bool:
-        """Tell the ledger that this organisation's table has changed, by joining the task again; return whether it did.
+        """Join the task again if this organisation's data table has a new version; return whether it joined again.
 
-        This applies only to a task that repeats an earlier statistical analysis, while that task is waiting for the
-        organisations to add new patients to their tables.
+        A task that repeats an earlier statistical analysis waits until the organisations have added new patients to
+        their tables. Joining again reports the new version to the ledger. At any other time, this does nothing.
         """
         if status.renewal is None or status.renewal.last == self._compared:
             return False
@@ -122,7 +122,10 @@ class MaskedRole:
             ledger.join_masked(task.id, entry.key.public, entry.num_examples, approval=approval)
 
     def _table_version(self) -> int:
-        """Return the version number of this organisation's table; 1 for a trainer without a table."""
+        """Return the version number of this organisation's data table, which rises when enough patients have changed.
+
+        It is 1 if the `Trainer` object does not track such versions.
+        """
         context = self._context
         number = abilities(context.trainer).table_number
         if number is None:
@@ -174,14 +177,14 @@ class MaskedRole:
         )
 
     def _masked_tasks(self) -> MaskedTasks:
-        """Return a `MaskedTasks` object, which finds updates that subtracting masked tasks' sums would reveal."""
+        """Return a checker for differencing attacks, which subtract tasks' sums to reveal one member's update."""
         return MaskedTasks(self._context.ledger, same_populations=self._same_populations())
 
     def _same_populations(self) -> frozenset[str]:
-        """Return the IDs of other patient populations that may include the same people as this task's population.
+        """Return the IDs of other study populations that may share patients with this task's study population.
 
-        A population is the group of people that a task's analysis plan names. The overlaps are those that the
-        organisation itself has stated, which are stored in its private folder.
+        The organisation's data manager is asked whether two populations overlap, and every answer but "no" counts. The
+        answers are stored in the private folder.
         """
         population, private = population_in(self._context.task), self._context.private
         return frozenset() if private is None else Patients.as_answered(population, private).same_populations
@@ -189,12 +192,12 @@ class MaskedRole:
     def _reject_exposures(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
         """Raise ExposureError if subtracting the sums of several masked tasks would reveal a single member's update.
 
-        If the user has waived this check, only log a warning.
+        If the user has waived this check, only log a warning. The updates of the task's other trainers are ignored,
+        because their jobs make the same check, unless the risk comes from an overlap of patients that only this
+        organisation knows of.
 
         Args:
-            shown: The updates that could be revealed. Only these count: this organisation's update, those of
-                organisations that do not train in the task, and those whose risk only this organisation can see,
-                because it knows that two patient populations overlap.
+            shown: The updates that could be revealed.
             remedy: Function that returns the advice for the error message.
         """
         context = self._context
@@ -350,10 +353,10 @@ class MaskedRole:
         ][-1]
 
     def _mask_and_journal_update(self, round_: Round, masking: MaskingEntry, opened: str) -> UpdateEntry:
-        """Produce this round's masked update for secure aggregation, save it locally, and return its journal entry.
+        """Train, mask the resulting update for secure aggregation, save it locally, and return its saved record.
 
-        If an aborted round left an update from the same model, only its mask is replaced. Otherwise the model is
-        trained.
+        If this organisation has an update from an aborted round that started from the same model, it does not train
+        again, but gives that update a new mask.
         """
         context, quantisation = self._context, self._context.task.quantisation
         require_reference_masks()
@@ -391,14 +394,14 @@ class MaskedRole:
         return PairMask.of(me, masking.key.secrets(ROUND, task, number, me, others, opened))
 
     def _aborted_round_update(self, round_: Round) -> _EarlierUpdate | None:
-        """Return the masked update that this organisation made from the same model in an aborted round; None if none.
+        """Return this organisation's masked update from an aborted round that started from the same model, or None.
 
-        The caller sends it again with a new mask. Training again would be unsafe: subtracting the aborted round's sum
-        of updates from the new round's would reveal changes in a member's data. The update whose digest is on the
-        ledger takes precedence over the locally saved one, which may come from a backup.
+        The caller sends that update again with a new mask. Training again would be unsafe: the difference between the
+        two rounds' sums would reveal changes in a member's data. The update whose digest is on the ledger takes
+        precedence over the locally saved one, which may come from a backup.
 
-        If a published update with privacy noise is lost, this charges the privacy budget again on the ledger, because a
-        new update must be trained.
+        If a published update with DP noise is lost, a new one must be trained, so this method charges the privacy
+        budget on the ledger a second time.
         """
         context, lost = self._context, False
         for number in range(round_.number - 1, round_.j - 1, -1):  # none, unless there were rounds without a model
@@ -424,7 +427,10 @@ class MaskedRole:
         return kept
 
     def _journalled_update(self, number: int, round_: Round) -> _EarlierUpdate | None:
-        """Return the journal's masked update of round `number`, if it has the same base model as `round_`."""
+        """Return this organisation's saved masked update of round `number`, if it can be sent again in `round_`.
+
+        It can if both rounds start from the same global model and its file still exists. Otherwise return None.
+        """
         entry = self._context.journal.update(number)
         if entry is None or entry.base != round_.base:
             return None

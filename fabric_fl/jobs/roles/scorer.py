@@ -28,11 +28,15 @@ _log = logging.getLogger(__name__)
 
 
 class Scorer:
-    """Score each round once, and journal the scores so that the revealed ones match the commitment.
+    """Scores each round's model updates on this validator's held-out records.
+
+    The validator first publishes only a hash of the scores. So a round's result is scored once and the scores are
+    saved, to ensure that those published later match the hash.
 
     Attributes:
-        is_cumulative: Whether scores add up over the task. Then updates are compared with those of the last committed
-            round, and an organisation that is still scoring when the model is committed is not paid for checking.
+        is_cumulative: Whether scores add up over the task's rounds. If so, updates are also compared with those of the
+            last committed round, and a validator that is still scoring when the model is committed gets no reward for
+            validating that round.
         seconds: How long the last round's scoring took.
 
     Args:
@@ -86,10 +90,10 @@ class Scorer:
         return score_round(inputs, result, self._worker, self._holdout_metrics, folder, self._score_scale(round_))
 
     def _gradient_based_scores(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
-        """Score each update by how much it is estimated to reduce the held-out loss, and by how original it is.
+        """Score each update by its estimated reduction of the held-out loss, and by how little it copies other updates.
 
-        Originality is judged against other updates, including those of the previous model and of aborted rounds. The
-        estimate uses the gradient on the held-out records if the trainer provides it, and otherwise losses.
+        The other updates include those of the last committed round and of aborted rounds. The estimate uses the
+        gradient on the held-out records if the `Trainer` object provides it, and otherwise differences between losses.
         """
         trainer, task = self._context.trainer, self._context.training
         method = abilities(trainer).holdout_gradient
@@ -118,7 +122,10 @@ class Scorer:
         return replace(scored, metrics={**scored.metrics, **count})
 
     def _score_scale(self, round_: Round) -> float:
-        """Return the factor that scales scores to a usable range, from the initial model's held-out loss."""
+        """Return the factor by which scores are multiplied, so that they neither vanish nor overflow on the ledger.
+
+        It is computed once, from the held-out loss of the initial model or, if that is unavailable, the previous one.
+        """
         if self._scale is None:
             try:
                 first = self._context.models.read(0)

@@ -12,10 +12,11 @@ from fl_chaincode.records import RUNNING, SETTLE
 
 
 class SettlerRole:
-    """Act for a validator on rounds that are committed and not yet paid.
+    """A validator's steps to get a committed round settled, that is, its scores published and its rewards paid.
 
-    While a task runs, scores are revealed with the next attestation, and rounds are settled with the next commit.
-    Separate transactions are needed only when the task has ended, or when a silent validator holds up a settlement.
+    While a task runs, this normally needs no transactions: a validator publishes its scores with its signed result of
+    the next round, and committing that round pays the rewards. Separate transactions are sent only when the task has
+    ended, or when an unresponsive validator holds up the payment.
     """
 
     def __init__(self, context: JobContext) -> None:
@@ -23,7 +24,7 @@ class SettlerRole:
         self._patience = PhaseTimer(context.task.patience_s, context.outage_ended)
 
     def pending(self, status: TaskStatus) -> bool:
-        """Return whether a round that this organisation validated still awaits settlement, which pays its rewards."""
+        """Return whether any committed round that this organisation validates has not had its rewards paid yet."""
         return any(self._context.msp_id in unsettled.round.validators for unsettled in status.unsettled)
 
     def openings(self, status: TaskStatus) -> list[dict[str, Any]]:
@@ -92,7 +93,11 @@ class SettlerRole:
         )
 
     def _unrevealed_scores(self, unsettled: Unsettled) -> dict[str, Any] | None:
-        """Return the nonce, scores and metrics that this validator has committed to but not yet revealed, or None."""
+        """Return this validator's scores of a round's updates, if the ledger so far has only their hash; else None.
+
+        The dictionary also has the metrics and the nonce that went into the hash. The result is None, too, if the
+        local record of the scores is lost, or if they include an update that the committed model does not.
+        """
         me, round_ = self._context.msp_id, unsettled.round
         attestation = unsettled.attestations.get(me)
         if attestation is None or attestation.score_commitment is None or me in unsettled.openings:

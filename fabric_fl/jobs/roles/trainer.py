@@ -38,7 +38,9 @@ _TRIAL_MODELS = 2
 
 
 class CustomRole(Protocol):
-    """The role with which a kind of model replaces the trainer's, such as a party of a linked analysis.
+    """The interface of a protocol that a trainer runs instead of ordinary local training, for some kinds of model.
+
+    For example, each party in vertical federated learning exchanges messages with the other parties.
 
     Attributes:
         fault: The error that prevents the task from having a result; None if there is none.
@@ -144,9 +146,9 @@ class TrainerRole:
         return {} if self._custom is None else self._custom.awaited
 
     def require_result(self) -> None:
-        """Raise the error that left the task without a result, if this organisation's `CustomRole` has recorded one.
+        """Raise the error that prevented the task from producing a result, if one was recorded.
 
-        Such a role, for example a party of a linked analysis, replaces ordinary training for some kinds of model.
+        Only protocols that replace ordinary training (`CustomRole`), such as vertical federated learning, record one.
 
         Raises:
             FabricFLError: The reason why there is no result.
@@ -155,7 +157,7 @@ class TrainerRole:
             raise self._custom.fault
 
     def _is_update_ready(self, round_: Round) -> bool:
-        """Return whether the update is already in the journal, or the trainer can return it without waiting."""
+        """Return whether this round's update is saved, or the `Trainer` object can supply it without blocking."""
         if self._context.journal.update(round_.number) is not None:
             return True
         return self._is_trainer_ready(round_.j - 1, self._seed(round_.j, round_.number))
@@ -163,8 +165,8 @@ class TrainerRole:
     def _is_trainer_ready(self, number: int, seed: int | None = None) -> bool:
         """Return whether the `Trainer` object can work on global model `number` now, without blocking the job's loop.
 
-        With a `seed`, this asks about its method `train`; without one, about its methods `check` and `num_examples`.
-        Only a trainer that has the optional method `answers_at_once` can be not ready.
+        Pass the random `seed` for training to ask about its method `train`, and None to ask about `check` and
+        `num_examples`. A trainer that lacks the optional method `answers_at_once` is always ready.
         """
         answers = abilities(self._context.trainer).answers_at_once
         if answers is None:
@@ -184,7 +186,7 @@ class TrainerRole:
         return training_seed(context.task.lot, number if context.task.masking is None else j, context.msp_id)
 
     def _join(self, status: TaskStatus) -> None:
-        """Join the task once the trainer and the data have passed their checks."""
+        """Check that this organisation's `Trainer` object and data fit the task, then join the task on the ledger."""
         self._check_before_joining(status)
         self._context.ledger.join_task(self._context.task.id, self._context.approval)
         self._context.done("joined", status.round.number)
@@ -232,11 +234,10 @@ class TrainerRole:
             )
 
     def _awaits_sponsor(self, status: TaskStatus) -> bool:
-        """Return whether to pause training because a task with DP noise learns nothing and its creator must decide.
+        """Return whether to pause training until the task's creator decides to go on, as DP noise prevents learning.
 
         This applies if the first two models are no better than a constant prediction on this organisation's records.
-        While it waits, the organisation spends no privacy budget. The pause ends when the creator submits its own
-        update.
+        Pausing saves privacy budget. The creator decides to go on by submitting its own update.
 
         Raises:
             ModelError: This organisation is the creator, and must decide whether the task should continue.
@@ -362,10 +363,11 @@ class TrainerRole:
         return update
 
     def _aborted_noisy_update(self, round_: Round) -> UpdateBlob | None:
-        """Return the noisy update of an aborted round for the same model, with this round's header; None if none.
+        """Return this organisation's DP update from an aborted round that started from the same model, or None.
 
-        A second update with fresh noise would reveal more about single records than the privacy budget was charged for.
-        So if a revealed update is lost, this charges the budget again on the ledger.
+        The update gets the current round's number, so that it can be sent again. A second update with fresh noise would
+        reveal more about single records than the privacy budget was charged for. So if a published update is lost, this
+        method charges the budget on the ledger a second time.
         """
         context, lost = self._context, False
         for number in range(round_.number - 1, round_.j - 1, -1):
@@ -389,8 +391,9 @@ class TrainerRole:
     def _train_locally(self, j: int, number: int) -> TrainResult:
         """Train on this organisation's data, starting from global model `j` - 1, and return the `TrainResult`.
 
-        `j` numbers the model to be produced and `number` the round; they differ once a round has been aborted. In a
-        masked task, the random seed depends on `j` and not on the round.
+        `j` is the number of the global model to be produced, and `number` is that of the round. They differ once a
+        round has been aborted. With secure aggregation the random seed depends only on `j`, so that a repeated round
+        uses the same seed.
         """
         context = self._context
         model = context.models.read(j - 1)

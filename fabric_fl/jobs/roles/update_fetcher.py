@@ -62,12 +62,12 @@ class UpdateFetcher:
         """Locate or download a round's updates, and return the available ones, each with the path of its file.
 
         Args:
-            updates: The revealed updates that have a valid size.
+            updates: The updates to find. Their digests are on the ledger, and their sizes are valid.
             sources: Function from a participant to the MSP IDs whose stores to try for its update, in order.
-            directory: The folder into which the aggregation will copy updates that it reads directly from other
-                organisations' local directories. With None, those updates are fetched now, which saves time while
-                further updates are still awaited.
-            wait_s: Seconds to wait for stores behind a URL; None for no limit. The next call returns later arrivals.
+            directory: If given, an update in another organisation's store on this file system is not copied now: the
+                aggregation copies it into this folder while reading it. With None, it is copied now, which saves time
+                while further updates are still awaited.
+            wait_s: Seconds to wait for downloads; None for no limit. The next call returns those that finish later.
 
         Raises:
             StoreFullError: The local store has no room for the updates.
@@ -167,7 +167,10 @@ class UpdateFetcher:
         return tuple(self._with_stored_path(update, places.get(update.digest)) for update in updates)
 
     def _with_stored_path(self, update: UpdateInput, place: Path | None) -> UpdateInput:
-        """Return the update with its copy's path in the local store, or without a path if copying it failed."""
+        """Return the update's description pointing to `place`, its copy in this organisation's blob store.
+
+        `place` is None if copying failed. An update that did not need to be copied is returned unchanged.
+        """
         if update.copy is None:
             return update
         if place is None:
@@ -175,5 +178,5 @@ class UpdateFetcher:
         return self._with_verified_path(update, place)
 
     def _with_verified_path(self, update: UpdateInput, path: Path) -> UpdateInput:
-        """Return the update with a local path and that file's fingerprint, so that it is not hashed again."""
+        """Return the update's description with `path` as its file, marked as verified to avoid hashing it again."""
         return replace(update, path=path, copy=None, verified=self._reader.verified(update.digest))

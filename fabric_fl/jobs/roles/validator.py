@@ -58,7 +58,7 @@ _GRACE_S = 0.2
 
 @dataclass(frozen=True)
 class Computation:
-    """The result that this organisation computed for one attempt of a round, and its inputs."""
+    """The inputs and the result of this validator's aggregation of a round's updates."""
 
     inputs: RoundInputs
     result: AggregationResult
@@ -70,7 +70,7 @@ class Computation:
 
     @property
     def read(self) -> tuple[str, ...]:
-        """The digests of the files that this aggregation read: previous model, optimiser state and updates."""
+        """The digests of the aggregation's input files: the previous model, its optimiser state, and the updates."""
         base = [file.digest for file in (self.inputs.model, self.inputs.state) if file is not None]
         return (*base, *self.fetched)
 
@@ -81,21 +81,24 @@ class Computation:
 
 
 class ValidatorRole:
-    """Take a validator's next step in a round: aggregate, attest, vote, seal, commit or abort.
+    """A validator's steps in a round: aggregate the updates, sign (attest) the result, and commit or abort the round.
+
+    It also votes to stop waiting for organisations that are overdue.
 
     Attributes:
-        refusals: The rejected updates of a round that has too few valid ones for a model.
-        lacking: Trainers whose store is not configured here, and whose update no other store has.
-        unpublished: Trainers whose digest is on the ledger, and whose file is in no store yet.
-        turn_in_s: In how many seconds this organisation acts without an event: to commit, or to look for files again.
+        refusals: The updates that were rejected in a round with too few valid ones to produce a model.
+        lacking: Trainers whose blob store is not configured here, and whose update no other store has.
+        unpublished: Trainers whose update's digest is on the ledger, but whose file is in no store yet.
+        turn_in_s: Seconds until the job should call `act` again even without a chaincode event, to commit the round or
+            to look for missing files.
         defer_s: Seconds for which this organisation leaves the commit to another validator, once a quorum has attested.
             During that time it need not read the ledger.
 
     Args:
         context: The job's context.
         worker: The aggregation worker, a process without TensorFlow.
-        openings: Function that returns the scores of earlier rounds to reveal with an attestation.
-        publisher: The publisher that moves committed models into the own store.
+        openings: Function that returns this validator's unpublished scores of earlier rounds, to send when it attests.
+        publisher: Moves committed models into this organisation's blob store.
     """
 
     def __init__(
@@ -329,7 +332,7 @@ class ValidatorRole:
         return self._fetcher.fetching and not self._patience.has_timed_out(round_.number, round_.attempt, "fetching")
 
     def _aggregate_updates(self, round_: Round, updates: tuple[UpdateInput, ...]) -> Computation:
-        """Aggregate the updates into the next model in the worker process, and cache the result for this attempt."""
+        """Aggregate a round's updates into the next model in the worker process; cache and return inputs and result."""
         context = self._context
         self._evict_old_round_files(round_.number)
         base = context.models.files(round_.j - 1)
@@ -497,5 +500,8 @@ def _evict_from_page_cache(store: BlobStore, digests: Iterable[str]) -> None:
 
 
 def _voters(status: TaskStatus, kind: str) -> tuple[str, ...]:
-    """Return the validators that have cast this kind of vote in the round's current attempt."""
+    """Return the MSP IDs of the validators that have cast this kind of vote, such as to abort, in the current round.
+
+    If the round's aggregation was attempted more than once, only votes in the current attempt count.
+    """
     return status.votes.get(kind, {}).get(status.round.attempt, ())

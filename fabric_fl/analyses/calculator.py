@@ -40,18 +40,18 @@ A `number` has a centre and a scale, and is 0 without a value. The others are pa
 
 @dataclass(frozen=True)
 class Field:
-    """The calculator's input field for one column.
+    """The input field for one column in a web page's risk calculator.
 
     Attributes:
         name: Name of the column.
         unit: Unit of a number; "" for none.
         choices: Levels of a category, or no and yes; empty for a number.
         usual: Initial value: a number, or the index of a choice.
-        low: Value below which fewer than ten people were counted.
-        high: Value above which fewer than ten people were counted.
+        low: Lower end of the range that the data cover: fewer than ten people had a lower value.
+        high: Upper end of that range: fewer than ten people had a higher value.
         few: Indices of the choices that fewer than ten people had.
         needed: Whether a prediction requires a value.
-        joined: For each merged choice, by index, the choice that it counts as.
+        joined: Maps the index of each level that was too rare to the index of the level into which it was merged.
     """
 
     name: str
@@ -67,12 +67,12 @@ class Field:
 
 @dataclass(frozen=True)
 class Calculator:
-    """A model in the form that a page evaluates to predict the outcome of one person.
+    """A fitted model as the data from which a web page's calculator predicts the outcome of one person.
 
     Attributes:
         target: Name of the outcome.
         unit: Unit of a numeric outcome; "" for none.
-        curve: The inverse link: `share` for the logistic function, `times` for exp, `sum` for the identity.
+        curve: The inverse link function: "share" for the logistic function, "times" for exp, "sum" for the identity.
         fields: The input fields, in order.
         start: The intercept.
         parts: The terms that are added to the intercept. Each is a weight and the factors by which it is multiplied:
@@ -229,7 +229,10 @@ def _trees_calculator(study: Trees, grown: Ensemble) -> Calculator:
 
 
 def _field(terms: DataSpec, column: Column, joined: Mapping[int, int], *, needed: bool) -> Field:
-    """Return the risk calculator's input field for a column, with default and range from the initial counts."""
+    """Return the risk calculator's input field for a column.
+
+    Its default value and range come from the histogram of the column that was counted before the task.
+    """
     counts = None if terms.counts is None else terms.counts[column.name][1:]
     common: dict[str, Any] = {"name": column.name, "needed": needed, "joined": dict(joined)}
     if not isinstance(column, Number):

@@ -34,23 +34,23 @@ STEP = "step"
 
 
 class Study(ABC):
-    """The computation of one analysis, as a task's `model` describes it.
+    """The base class that computes an analysis: each organisation's sums, and the results from their total.
 
     Args:
-        kind: The task's kind of model.
-        fields: The model's options. `organisations` is the number that take part.
+        kind: The kind of analysis, such as "logistic".
+        fields: The options from the task's `model` section. `organisations` is the number that take part.
         terms: The data specification that all organisations' tables follow.
 
     Attributes:
         options: The fields that a task file allows under `model` besides `kind`, each with a line of help.
-        iterates: Whether the analysis is iterative, and ends once its metric `step` is at most 0.00001.
+        iterates: Whether rounds repeat until convergence, which is when `evaluate` reports a `step` of at most 0.00001.
         fields: The options as the task's record stores them, without those that have no effect.
-        width: Number of base-256 digits per total.
+        width: Number of base-256 digits in which each sum is sent.
         rounds: Maximum number of rounds.
         can_count_flow: Whether the class supports counting the participant flow (people analysed and excluded). If so,
             new analyses count it.
-        has_flow: Whether each model of this task ends with the participant flow's counts, as the option `flow` sets.
-        impossible: By column, the codes of the levels in which the plan calls the outcome impossible.
+        has_flow: Whether this task's updates end with these counts of people. The option `flow` sets it.
+        impossible: By column, the indices of the levels in which the analysis plan says that the outcome cannot occur.
 
     Raises:
         StudyError: The options do not fit the schema.
@@ -94,7 +94,7 @@ class Study(ABC):
     @property
     @abstractmethod
     def count(self) -> int:
-        """Return how many integers an organisation sends in one round, before they are encoded as base-256 digits."""
+        """Return how many integers an organisation's update has in one round, before they are split into digits."""
 
     @property
     def size(self) -> int:

@@ -180,9 +180,10 @@ class Curve:
     Attributes:
         level: The name of the group's level; "" for a numeric column, and for a curve of all people.
         number: The value to which a numeric column is set, in the column's unit; None for a level.
-        survival: The proportion without the event at each time, starting at 1. The curve of an earlier version may end
+        survival: The proportion without the event at each time, starting at 1. In tasks of earlier versions, it may end
             before the last time.
-        at_risk: About how many people were still observed; for a number, how many of all people.
+        at_risk: The approximate number of people still observed at each time. For a numeric column it counts all
+            people, because they are not divided into groups.
     """
 
     level: str
@@ -193,17 +194,17 @@ class Curve:
 
 @dataclass(frozen=True)
 class Curves:
-    """Survival curves.
+    """The survival curves of an analysis's groups, and the comparisons that are derived from them.
 
     Attributes:
-        times: The start, and the end of each step. The curves are known only at these times.
+        times: Time 0, followed by the end of each time step. The curves are known only at these times.
         curves: The curve of each group, with the reference level first.
         is_adjusted: Whether the curves are adjusted for other columns. Unadjusted curves of a column's levels are
             Kaplan-Meier curves.
         is_pooled: Whether an earlier version pooled all records, so that differences between organisations can
             distort them.
-        early: Both risks at the step before the time horizon at which their difference is furthest from what
-            proportional hazards would give; None if there is no such step.
+        early: The groups' risks at the time, before the time horizon, at which the curves deviate most from
+            proportional hazards; None if there is no such time.
         mean_time: The mean time without the event up to the time horizon (restricted mean), in the unit of the time
             column. Only for Kaplan-Meier curves.
     """

@@ -27,7 +27,11 @@ _DIGITS = 8  # per float64 of the shared state
 
 
 class MultiRoundStudy(Study):
-    """An analysis of several rounds, which carries a shared state from each committed model to the next."""
+    """The base class of analyses that need several federated rounds.
+
+    Their progress, such as earlier rounds' sums, is a vector called the shared state. Every organisation puts an
+    identical copy into its update, so that the newest committed model is enough to continue.
+    """
 
     width = 12
     can_count_flow = True
@@ -81,9 +85,9 @@ class MultiRoundStudy(Study):
     def pack_update(self, shared_state: Float64, combined: encoding.Integers) -> encoding.Integers:
         """Return an organisation's update for one round as a single vector of integers.
 
-        The vector starts with the analysis's progress, `shared_state`, each float64 as its 64-bit pattern. Then come
-        the organisation's sums over its records, `combined`, padded with zeros, and its counts of available, excluded
-        and analysed people.
+        It has three parts. The first is `shared_state`, the analysis's progress, with each float64 as its 64-bit
+        pattern. The second is `combined`, the organisation's sums over its records, padded with zeros. The third holds
+        its counts of available, excluded and analysed people.
         """
         bits = [int(number) for number in shared_state.view(np.uint64).tolist()]
         rest = [0] * (self.max_totals - len(combined))
@@ -125,9 +129,10 @@ class MultiRoundStudy(Study):
         return np.asarray(combined // self.organisations)
 
     def follows(self, before: Model | None, model: Model) -> bool:
-        """Return whether the progress recorded in `model` is what the previous round's model `before` implies.
+        """Return whether the analysis's state in `model` equals the state recomputed from the previous model, `before`.
 
-        The result is also False if the organisations' updates held different copies of that progress.
+        The state is the vector that carries progress between rounds. The result is also False if the organisations'
+        updates held different copies of it.
         """
         try:
             return self.unpack_model(model)[0].tobytes() == self.expected_state(before).tobytes()
@@ -136,7 +141,7 @@ class MultiRoundStudy(Study):
 
 
 class Reader:
-    """Reads consecutive slices of a vector."""
+    """A cursor over a flat vector: each call of `take` returns the next numbers."""
 
     def __init__(self, numbers: npt.NDArray[Any]) -> None:
         self._numbers = numbers

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class Picture(StrEnum):
-    """The picture that shows a result best. `DOTS` are a hundred dots for each group."""
+    """The type of chart with which a result is shown. `DOTS` is an icon array of a hundred dots for each group."""
 
     CURVES = "curves"
     DOTS = "dots"
@@ -38,18 +38,18 @@ class Picture(StrEnum):
 
 @dataclass(frozen=True)
 class Headline:
-    """A result in words, as people read it from the top of a page.
+    """The sentences that state an analysis's result at the top of its web page.
 
     Attributes:
-        sentence: The result. A list of questions shows only this.
+        sentence: The main result in one sentence. A list of analyses shows only this.
         people: The text after the sentence, which says how large the difference is and how uncertain.
         numbers: The text that says whose records were analysed, and gives the ratios with their intervals.
-        cautions: Sentences that say what the result does not show. They belong to the result itself.
+        cautions: Sentences that say what the result does not show, and that are part of the result.
         checks: Sentences on how reliable the result is, each paired with whether it supports the result.
         p: The p-value of the planned test, if there is one.
         claims: Whether the sentence states that there is a difference or an association.
         associated: The columns that are associated with the outcome after correction for multiple testing.
-        shows_ratio: False if one ratio for the column in question would mislead.
+        shows_ratio: False if a single ratio for the exposure column would mislead.
         ratios: The part of `numbers` with the ratios.
     """
 
@@ -77,13 +77,13 @@ class Headline:
 
 @dataclass(frozen=True)
 class Context:
-    """What the ledger adds to a result, apart from the task's own model.
+    """Facts from the ledger that affect how a result is worded, such as earlier analyses of the same outcome.
 
     Attributes:
-        curves: The survival curves that were computed for the same question.
-        earlier: How many earlier questions were about this outcome and these people.
+        curves: The report of a separate task that computed survival curves for the same research question.
+        earlier: How many earlier analyses tested this outcome in these people.
         look: Which run of a repeated analysis this is; 1 for the first.
-        brought: For a linked analysis, how many complete records each holder's table had, by the holder's name.
+        brought: For a linked analysis, how many complete records each organisation submitted, by its name.
     """
 
     curves: Report | None = None
@@ -93,25 +93,24 @@ class Context:
 
 
 class Analysis(ABC):
-    """An analysis as a task or a plan describes it.
+    """The base class that describes an analysis and its result in words, for web pages, commands and papers.
 
-    A new kind inherits from `Study`, which computes, and from this class, which explains.
-    A kind with several versions returns each version's `Study` class from `computed_by`.
-    See `fabric-fl docs own-studies`.
+    A new kind of analysis inherits from `Study`, which computes it, and from this class. A kind with several versions
+    returns each version's `Study` class from `computed_by`. See `fabric-fl docs own-studies`.
 
     Args:
-        kind: The kind of model.
+        kind: The kind of analysis, such as "logistic".
         fields: Its options.
-        terms: The task's terms.
+        terms: The task's data specification, with its schema and analysis plan.
 
     Attributes:
         defaults: Options that new tasks have unless they say otherwise.
         effect: What its estimates are called, such as "odds ratio"; "" if it has none.
-        is_test: Whether it tests for a difference, so that many such questions find one by chance.
+        is_test: Whether it tests for a difference, and so counts towards warnings about multiple testing.
         has_calculator: Whether the analysis offers a calculator that predicts one person's outcome.
         reveals_categories: Whether its totals can reveal how many people an organisation has in each category.
-        companion: The position of its table in the paper of another analysis of the same columns: below 0 before that
-            analysis's table, above 0 after it, and 0 for none.
+        companion: Where its table goes in the draft paper of another analysis of the same columns: before that
+            analysis's table if negative, after it if positive, and nowhere if 0.
     """
 
     defaults: ClassVar[Mapping[str, Any]] = {}
@@ -240,7 +239,7 @@ class Analysis(ABC):
 
 
 class Undescribed(Analysis):
-    """The fallback for another package's `Study` that has no `Analysis`. It only repeats the report."""
+    """Gives generic sentences for an analysis that has none, such as a plug-in's `Study` without an `Analysis`."""
 
     def planned(self) -> str:
         """Return a generic clause for approvers that names only the kind of analysis."""
@@ -251,7 +250,7 @@ class Undescribed(Analysis):
         return Headline(f"{report.title.rstrip('.')}.")
 
     def picture(self, report: Report) -> Picture:
-        """Return the type of chart that `report.picture` names, or a plain table if it names no known chart."""
+        """Choose the chart for a plug-in's report from its field `picture`; a table if that names no known chart."""
         drawn = {"ratios": Picture.FOREST, "differences": Picture.FOREST, "curves": Picture.CURVES}
         return (drawn | {"importance": Picture.BARS}).get(report.picture, Picture.TABLE)
 

@@ -108,7 +108,7 @@ def new_study(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
 
 
 def read_study(kind: str, architecture: str, terms: DataSpec) -> Study:
-    """Return the `Study` that computes an analysis, from its kind and its options as JSON text (`architecture`).
+    """Create the `Study` that computes an analysis of this kind. `architecture` holds its options as JSON text.
 
     Raises:
         StudyError: The kind or the options are invalid, or do not match the schema.

@@ -64,9 +64,10 @@ class Feature:
 
 
 def last_cells(counts: Sequence[int], bins: int) -> Iterator[int]:
-    """Yield the index of the histogram cell that ends each quantile bin of a numeric feature, except the last bin.
+    """Merge a fine histogram's cells into quantile bins; yield the last cell's index for all but the last bin.
 
-    A bin ends where the running count reaches another j/(bins - 1) of the total.
+    One of the `bins` is reserved for missing values, so a bin ends where the running count reaches another multiple of
+    1/(bins - 1) of the total.
     """
     total, running, reached = sum(counts), 0, 0
     for cell, count in enumerate(counts):
@@ -78,5 +79,5 @@ def last_cells(counts: Sequence[int], bins: int) -> Iterator[int]:
 
 
 def _cell_indices(values: Integers, low: int, high: int) -> Integers:
-    """Return each value's index among `CELLS` equally wide histogram cells from `low` to `high`."""
+    """Return the index of each value's bin in a histogram with 64 equally wide bins from `low` to `high`."""
     return np.asarray(np.clip((values - low) * CELLS // max(1, high - low), 0, CELLS - 1))

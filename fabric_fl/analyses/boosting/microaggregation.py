@@ -14,10 +14,13 @@ Integers = npt.NDArray[np.int64]
 
 
 def groups_of(values: Float64, least: int) -> Iterator[npt.NDArray[Any]]:
-    """Yield the indices of similar records in groups of `least`; one group may have nearly twice as many.
+    """Divide records into groups of `least` similar ones, and yield each group's record indices.
+
+    The remainder joins one of the groups. Fewer than `least` records in all form a single group.
 
     Args:
-        values: Values by which similarity is measured, `[records, features]`. The widest feature is split first.
+        values: Values by which similarity is measured, `[records, features]`. Each split is on the feature with the
+            largest standard deviation.
         least: Minimum size of a group.
     """
     pending = [np.arange(len(values))]

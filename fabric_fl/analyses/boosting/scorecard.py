@@ -21,7 +21,7 @@ POINTS = (0.0, DOUBLING / math.log(2))
 
 @dataclass(frozen=True)
 class Scorecard:
-    """The additive model that trees of depth 1 form.
+    """Boosted trees of depth 1 as a scorecard, in which each bin of each feature adds a fixed amount to the score.
 
     Attributes:
         target: The outcome column.

@@ -44,13 +44,14 @@ _IMPORTANCE_TREES = 30  # local trees that estimate feature importance
 
 @dataclass(frozen=True)
 class Ensemble:
-    """The trees that have been grown so far.
+    """The boosted trees that have been grown so far, as integer arrays.
 
     Attributes:
         levels: Number of levels grown, over all trees.
-        splits: `[trees, 2^depth - 1]`, breadth first: 0 for none, or 1 + feature * bins + the last bin that goes left.
-        leaves: `[trees, 2^depth]`, in steps of 2^-20.
-        gains: Total gain of each feature's splits, in steps of 2^-6.
+        splits: The split at each node, breadth first, `[trees, 2^depth - 1]`. It is 0 for none, and otherwise `1 +
+            feature * bins + last`, where `last` is the last bin that goes left.
+        leaves: Leaf values in fixed point with 20 fractional bits, `[trees, 2^depth]`.
+        gains: Total gain of each feature's splits, in fixed point with 6 fractional bits.
     """
 
     levels: int
@@ -71,7 +72,10 @@ class Ensemble:
 
 @dataclass
 class _LocalRecords:
-    """An organisation's binned records, with the cached margins of the first `trees` trees, which are complete."""
+    """An organisation's binned records and outcomes, cached between boosting rounds.
+
+    `margins` holds each record's raw prediction after the first `trees` trees, which are fully grown.
+    """
 
     table: Table
     binned: Integers
@@ -81,13 +85,14 @@ class _LocalRecords:
 
 
 class Trees(Study):
-    """Gradient boosting with `trees` trees of this `depth`, and XGBoost's learning `rate` and L2 `penalty`.
+    """Federated gradient boosting: each round sums the organisations' histograms and grows one level of a tree.
 
-    The features are the `columns`, by default all. Each number is divided into at most `bins` bins.
+    The task's options are the number of `trees`, their `depth`, and XGBoost's learning `rate` and L2 `penalty`. The
+    features are the `columns`, by default all. Each numeric column is divided into at most `bins` bins.
 
-    No bin of an organisation's histogram describes fewer than `least` records. In a `strict` task, which new tasks are
-    by default, the same groups of `least` records stay together in all histograms. Otherwise the difference of two
-    histograms can disclose smaller groups.
+    No bin of an organisation's histogram describes fewer records than the minimum cell size. With the option `strict`,
+    the default for new tasks, records form fixed groups of at least that size, which stay together in all histograms.
+    Otherwise the difference of two histograms can disclose smaller groups.
     """
 
     options = COLUMNS | {
@@ -159,7 +164,10 @@ class Trees(Study):
 
     @property
     def _own_totals_count(self) -> int:
-        """Return how many totals come from an organisation's own records: histogram entries and participant counts."""
+        """Return how many sums over its records an organisation sends per round.
+
+        They are the entries of its histograms, and its counts of available, excluded and analysed people.
+        """
         return math.prod(self._histogram_shape) + self.flow_count
 
     @property
@@ -360,7 +368,7 @@ class Trees(Study):
         """Return the index of the tree node at `depth` to whose gradient histogram each record is added.
 
         Records follow the tree's splits, except that a child node with fewer of this organisation's records than the
-        minimum cell size passes them to its sibling. So no histogram describes only a few people.
+        minimum cell size passes them to its sibling. So no histogram describes only a few records.
         """
         node = np.zeros(binned.shape[1], np.int64)
         records, least = np.arange(binned.shape[1]), self.terms.schema.least

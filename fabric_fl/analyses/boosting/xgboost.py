@@ -65,7 +65,10 @@ _NAMES = str.maketrans("[]<", "()(")
 
 
 def _tree(study: Trees, grown: Ensemble, tree: int, values: npt.NDArray[np.float64]) -> dict[str, Any]:
-    """Return one tree in XGBoost's format. A node without a split is replaced by its left child."""
+    """Return one tree in XGBoost's JSON format.
+
+    A node without a split sends all records to the left, so its left child takes its place.
+    """
     left: list[int] = []
     right: list[int] = []
     parents: list[int] = []

@@ -40,7 +40,11 @@ COUNTING, ADDING, RANKING = range(3)
 
 
 class Groups(MultiRoundStudy):
-    """A Table 1: the `columns`, by default all others, described in each group of the column `by`."""
+    """Computes a table of patient characteristics by group (Table 1) in three federated rounds.
+
+    The groups are the levels of the column that the option `by` names. The option `columns` lists the columns to
+    describe, by default all others.
+    """
 
     options = COLUMNS | {"by": "the column whose groups are described"}
     rounds = 3
@@ -102,7 +106,7 @@ class Groups(MultiRoundStudy):
 
     @property
     def _totals_per_round(self) -> tuple[int, int, int]:
-        """Return the number of totals in each of the three rounds."""
+        """Return how many numbers an organisation sends in each round of a Table 1: counts, sums, and rank sums."""
         groups, numbers = levels(self.by), len(self.numbers)
         counted = self._group_count_totals + (numbers * CELLS + 1 if self.version >= OF_PATIENTS else 0)
         return counted, groups * (3 * numbers + len(self.values)) + numbers * groups * CELLS, numbers * (groups + 1)
@@ -174,7 +178,10 @@ class Groups(MultiRoundStudy):
         return [np.asarray(table.values[self.by.name] == level) for level in range(levels(self.by))]
 
     def _value_masks(self, table: Table) -> list[tuple[str, Mask]]:
-        """Return (label, record mask) for each variable: records that have a numeric column's value, or a level."""
+        """Return (label, record mask) for each numeric column and each category level that Table 1 describes.
+
+        The mask selects the records that have a value in the numeric column, or that have the level.
+        """
         return [
             (
                 f"{column.name} {level}",
@@ -186,7 +193,7 @@ class Groups(MultiRoundStudy):
     def _first_round_counts(self, table: Table) -> encoding.Integers:
         """Return an organisation's rounded counts of people for Table 1: per group, and per variable in each group.
 
-        Newer tasks add a histogram of each numeric column, and a flag that says whether a person has several records.
+        Newer tasks add a histogram of each numeric column, and a flag that says whether a patient is in several groups.
         """
         people, counts = self._people_counter(table), list[int]()
         for number, group in enumerate(self._group_masks(table)):
@@ -209,14 +216,18 @@ class Groups(MultiRoundStudy):
         return round_series(counts.tolist(), f"{label}|{column.name} cells", self.chance)
 
     def _ends(self, column: Number, shared_state: Float64) -> list[int]:
-        """Return the boundaries of a numeric column's second-round histogram cells, refined from the first round."""
+        """Return the bin boundaries for the histogram of a numeric column that Table 1's second round collects.
+
+        They are chosen from the first round's histogram in `shared_state`, so that the bins have about equally many
+        people.
+        """
         start = 1 + self._group_count_totals + self.numbers.index(column) * CELLS
         return next_ends(
             first_ends(self.terms, column), [round(count) for count in shared_state[start : start + CELLS]]
         )
 
     def _edges(self, column: Number, shared_state: Float64) -> Float64:
-        """Return the edges of a numeric column's histogram cells, in the column's unit, `[CELLS + 1]`."""
+        """Return the 65 bin edges of a numeric column's histogram, in the column's unit."""
         if self.version < OF_PATIENTS:
             return np.linspace(float(column.low), float(column.high), CELLS + 1)
         ends = self._ends(column, shared_state)
@@ -250,7 +261,7 @@ class Groups(MultiRoundStudy):
         return np.asarray(publishable)
 
     def _standardised_values(self, column: Number, table: Table) -> Float64:
-        """Return a numeric column's values, centred and scaled as the task's data specification says."""
+        """Return a numeric column's values, standardised with the centre and scale that all organisations share."""
         center, scale = map(float, self.terms.scaling[column.name])
         return (in_units(column, table.values[column.name]) - center) / scale
 
@@ -289,7 +300,7 @@ class Groups(MultiRoundStudy):
     def _combined_histograms(self, shared_state: Float64) -> Float64:
         """Return the histogram of each numeric column in each group, summed over all organisations.
 
-        The shape is `[numeric columns, groups, CELLS]`. The counts are read from `shared_state`, the vector that
+        The shape is `[numeric columns, groups, 64 bins]`. The counts are read from `shared_state`, the vector that
         carries earlier rounds' sums.
         """
         count = len(self.numbers) * levels(self.by) * CELLS

@@ -1,7 +1,8 @@
-"""Choose histogram bins (cells) with about equal counts, to estimate quartiles and ranks of skewed values.
+"""Choose histogram bins with about equally many people, to estimate quartiles and ranks of skewed values.
 
-Each count determines the cells of the next one. Values are in units of the column's last decimal, and a cell holds the
-values above one end, up to and including the next. Only integers are used, so that all organisations get the same ends.
+Each histogram determines the bins (cells) of the next. Values are in units of the column's last decimal, and a bin
+holds the values above one boundary, up to and including the next. Only integers are used, so that all organisations get
+the same boundaries.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ def first_ends(terms: DataSpec, column: Number) -> list[int]:
 
 
 def next_ends(ends: Sequence[int], people: Sequence[int]) -> list[int]:
-    """Return new boundaries for a histogram, so that its bins (at most `CELLS`) have about equally many people.
+    """Return new boundaries for a histogram, so that its bins (at most 64) have about equally many people.
 
     A value that many people have gets its own bin, and so do the empty ranges below and above all people's values.
 

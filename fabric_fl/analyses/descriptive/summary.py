@@ -98,7 +98,11 @@ class Description(MultiRoundStudy):
         )
 
     def _first_round_counts(self, table: Table) -> encoding.Integers:
-        """Return an organisation's counts of records, people per level, and missing values per column and pair."""
+        """Return the counts that an organisation sends in the first round of summary statistics.
+
+        They are its number of records, and rounded numbers of people: per level, without a value in each column, and,
+        for each ordered pair of columns, with a value in the first but not in the second.
+        """
         people, known = PeopleCounter(table, self.terms.schema.least, self.chance), self._non_missing_masks(table)
         counts = [len(table), *self.design.count(table, people, any_sums=True)]
         names = [column.name for column in self.columns]

@@ -21,14 +21,14 @@ from fabric_fl.data.values import Mask
 
 @dataclass(frozen=True)
 class SummaryCounts:
-    """The combined counts of a description's first round.
+    """The counts from the first round of summary statistics, and which statistics they allow to be published.
 
     Attributes:
-        terms: The task's terms.
+        terms: The task's data specification.
         columns: The columns of the table that are described.
         design: The encoding of these columns as numeric variables.
         records: The number of records.
-        verdicts: Status of each variable; only kept ones are summed.
+        verdicts: For each variable, whether it describes enough people to be summed, or why not.
         lacking: For each column, the number of missing values, rounded to a multiple of three; 0 only if no value is
             missing.
         filled: For each column, whether so few values are missing that the mean replaces them.
@@ -109,11 +109,13 @@ def _records(counts: SummaryCounts, numbers: Float64) -> Iterator[dict[str, Any]
 def summed_rows(counts: SummaryCounts) -> list[dict[str, Any]]:
     """Return, for each row of the summary table, where a browser script finds the sums from which to recompute it.
 
-    Each dict has the row's name (`term`) and its column's scaling (`center`, `scale`). `place` is the index of the
-    row's variable among the summed variables, and `sign` is -1 if that variable indicates the opposite level of a
-    two-level column. `gap` is the index of the column's count of missing values, or None if that is not needed. The
-    largest level of a category has no variable: its proportion is 1 minus those of the other levels, whose indices are
-    in `base`.
+    The sums are over variables, which are scaled numeric columns and 0/1 indicators of levels. A row's dict has its
+    name (`term`), its column's scaling (`center`, `scale`), and the index of its variable (`place`). `sign` is -1 if
+    that variable indicates the opposite level of a two-level column. `gap` is the position of the column's count of
+    missing values among the first round's counts, or None if it is not needed.
+
+    The largest level of a category has no variable. Its proportion is 1 minus those of the other levels, whose indices
+    are in `base`.
     """
     rows: list[dict[str, Any]] = []
     for index, column in enumerate(counts.columns):

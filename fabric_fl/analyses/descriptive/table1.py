@@ -30,21 +30,22 @@ _QUARTILES = (0.25, 0.5, 0.75)
 
 @dataclass(frozen=True)
 class Table1Totals:
-    """The combined totals from which the table of groups is made.
+    """The sums over all organisations from which a table of characteristics by group (Table 1) is built.
 
     Attributes:
-        terms: The task's terms.
+        terms: The task's data specification.
         by: The column whose levels are the groups.
         columns: The columns that are described.
         values: The described values as (column, level) pairs: one per level, or one with None for a numeric column.
         is_of_patients: Whether patients were counted; earlier versions counted records.
         sizes: How many people each group has, rounded.
         publishable: Whether each table cell describes enough people to be published, `[groups, values]`.
-        moments: For each number and group, the count, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
+        moments: For each numeric column and group, the count, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
         counts: How many of each group have each level, `[groups, values]`; 0 for numeric columns.
-        cells: For each number and group, the rounded count in each cell, `[numbers, groups, cells]`.
-        ranks: For each number, the sum of ranks in each group, then of all squared ranks, `[numbers, groups + 1]`.
-        edges: For each number, where its cells begin and where the last one ends, in its unit.
+        cells: For each numeric column and group, a histogram with rounded counts, `[numbers, groups, bins]`.
+        ranks: For each numeric column, the sum of ranks in each group, then the sum of all squared ranks, `[numbers,
+            groups + 1]`.
+        edges: For each numeric column, the edges of its histogram bins, in its unit.
         are_independent: False if it is known that some patients are in more than one group.
     """
 
@@ -105,7 +106,8 @@ def _notes(combined: Table1Totals, *, trial: bool) -> Iterator[str]:
 def _missing_value_notes(combined: Table1Totals, flow: Flow) -> Iterator[str]:
     """Yield the footnotes of a Table 1 that say how many people lack a value in each column.
 
-    These numbers follow from the table's cells and the participant flow, so they reveal nothing more.
+    These numbers can be derived from the table's cells and the number of analysed people in `flow`, so they reveal
+    nothing more.
     """
     if not flow.is_recorded or not combined.is_of_patients or not combined.are_independent:
         return

@@ -44,15 +44,15 @@ class SelectedRecords:
 
     Attributes:
         study: The analysis, bound to the organisation's table.
-        whole: The organisation's records, without those that the differencing guard excludes.
+        whole: The organisation's records, without those that a comparison with an earlier analysis could expose.
         records: The records that are analysed.
         held_out: The held-out records; None if the analysis holds none out.
         read: Keyed hashes of the values that the analysis reads from `records`.
         unique_patients: Number of patients with a unique combination of levels.
-        corrected: Number of corrected values that cause records to be excluded.
+        corrected: Number of values edited since an earlier analysis, whose records are excluded for that reason.
         notices: Notices for the organisation to read before it joins, a sentence or two each.
         has_begun: Whether an earlier version, which kept no hashes, has already sent totals for this analysis.
-        patients: The records' population, and the other populations with which it is compared.
+        patients: The patient population of these records, and the earlier populations that they are checked against.
         flow: Numbers of analysed and excluded people, with reasons; None if the analysis does not count them.
     """
 
@@ -169,8 +169,8 @@ def _apply_differencing_guard(
 ) -> tuple[Table, RecordChoice]:
     """Return the table without records that a differencing attack could expose, and the reason for excluding them.
 
-    A differencing attack subtracts the totals of two analyses that differ in only a few patients. The check is repeated
-    until it excludes nothing more, and the returned `RecordChoice` is that of the first pass.
+    A differencing attack subtracts the totals of two analyses that differ in only a few patients. The table is checked
+    against earlier analyses repeatedly, until no more records are excluded. The reason is the first check's result.
     """
     first: RecordChoice | None = None
     while True:  # Repeat, because one exclusion can make the analysis exclude further records.

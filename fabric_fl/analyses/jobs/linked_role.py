@@ -48,14 +48,15 @@ _MAX_DISPUTES = 2
 
 
 class LinkedRole:
-    """Acts for an organisation that is one of the four parties of a linked analysis.
+    """Runs one organisation's side of the four-party secure computation of a vertical federated regression.
 
     Attributes:
         fault: The error that stops the task; None while it can continue.
 
     Args:
-        participation: The organisation's job context.
-        masked: The secure aggregation role, which joins with a masking key and provides the members' keys.
+        participation: The organisation's access to the task, the ledger, its blob store and its journal.
+        masked: The organisation's secure aggregation role, which registers its masking key and provides the other
+            members' keys.
     """
 
     def __init__(self, participation: JobContext, masked: MaskedRole) -> None:
@@ -73,7 +74,7 @@ class LinkedRole:
 
     @property
     def awaited(self) -> Mapping[str, int]:
-        """Return how many parties have yet to post their messages for this protocol step; {} if none has.
+        """Return how many parties have yet to post their messages for this protocol step; {} if all have posted.
 
         The count is keyed by the chaincode function that they must call, as in `{"exchanges:Post": 2}`.
         """
@@ -228,7 +229,8 @@ class LinkedRole:
     def _journal_update(self, round_: Round, outcome: Outcome) -> None:
         """Save this party's update in the local journal, so that it can still be published after a restart.
 
-        The update holds the party's messages that revealed the regression's sums, and any fitted coefficients.
+        The update holds the protocol messages that this party sent to reveal the regression's sums, and the
+        coefficients of a logistic regression.
         """
         part = self._part
         tensors = [(name, outcome.pieces[name].view(np.int64)) for name in sorted(outcome.pieces)]

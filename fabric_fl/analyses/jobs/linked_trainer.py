@@ -37,10 +37,10 @@ logger = logging.getLogger(__name__)
 
 
 class LinkedTrainer:
-    """Provides an organisation's columns to a linked analysis.
+    """Supplies an organisation's columns and linkage keys to a vertical federated regression, in place of a trainer.
 
     Args:
-        trainer: The trainer whose table is read; a `NoData` if the organisation has no columns.
+        trainer: The organisation's ordinary trainer, which supplies the table; `NoData` if it holds no columns.
         private: The organisation's private folder.
     """
 

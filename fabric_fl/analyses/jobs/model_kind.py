@@ -180,7 +180,10 @@ def review_design(model: Mapping[str, Any], terms: DataSpec, place: Field) -> It
 
 
 def has_planned_options(task: Task, options: Mapping[str, Any], terms: DataSpec) -> bool:
-    """Return whether a task computes the analysis that its plan's options describe."""
+    """Return whether a task's analysis has the `options` that were planned for it.
+
+    Both are compared with their defaults filled in, and without the options that only select an implementation version.
+    """
     planned = requested_study(task.model.kind, options, terms, len(task.trainers)).fields
     computed = read_study(task.model.kind, task.model.architecture, terms).fields
     return _without_version(planned) == _without_version(computed)

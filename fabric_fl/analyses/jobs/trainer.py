@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 
 
 class SumsTrainer:
-    """A trainer that sends an organisation's totals as its update, for every kind of `Study`.
+    """The trainer for statistical analyses, whose update holds sums over an organisation's records instead of weights.
 
     The same call sends the same bytes, also after a restart, because the randomness in the encoded totals is derived
     from a key in the private folder. The records stay the same for the whole task, because the difference of two rounds
@@ -39,7 +39,7 @@ class SumsTrainer:
     `DifferencingGuard`.
 
     Args:
-        trainer: The trainer whose table is read. A trainer that was given arrays has no table.
+        trainer: The organisation's ordinary trainer, which supplies the table. One that was given arrays has no table.
         private: The organisation's private folder.
     """
 

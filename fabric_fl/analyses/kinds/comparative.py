@@ -25,10 +25,10 @@ from fabric_fl.data.table import Table
 
 
 class ComparativeAnalysis(Analysis):
-    """An analysis whose result is made from `Findings`.
+    """The base class that states regression and survival results in sentences, and checks the study design for bias.
 
     Attributes:
-        is_risk: Whether groups have risks; otherwise they have means.
+        is_risk: Whether groups are compared by their risks; otherwise by their mean outcomes.
         is_timed: Whether the outcome is a time to an event.
         is_ratio: Whether coefficients are ratios; otherwise they are differences.
     """
@@ -64,7 +64,7 @@ class ComparativeAnalysis(Analysis):
 
     @property
     def measure(self) -> Measure:
-        """Return the outcome and the effect measure (such as an odds ratio) in which the result is worded."""
+        """Return the names and units with which the result is worded: the outcome, and a measure such as odds ratio."""
         time_unit = (self.time and self.time.unit) or ""
         return Measure(self.outcome, self.effect, self.is_risk, self.is_timed, self.is_ratio, self.unit, time_unit)
 
@@ -258,7 +258,10 @@ class ComparativeAnalysis(Analysis):
 
     @property
     def _first_day(self) -> list[str]:
-        """Return the columns that must be known on the first day of follow-up to avoid immortal time bias."""
+        """Return the columns whose values must be known on the first day of follow-up to avoid immortal time bias.
+
+        These are the non-randomised columns of a time-to-event analysis; none if records are periods with a start time.
+        """
         return self._not_randomised if self.is_timed and self.terms.schema.start is None else []
 
     def questions(self) -> Iterator[Question]:

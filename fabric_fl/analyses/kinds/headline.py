@@ -51,7 +51,7 @@ class Measure:
         return f"the {'risk' if self.is_risk else 'mean'} of {self.outcome}{within}"
 
     def scale(self, *comparisons: Comparison, difference: Estimate | None = None, is_shown: bool = False) -> Scale:
-        """Return the `Scale` with which all risks or means of these comparisons are rounded in one sentence."""
+        """Return a `Scale` that formats all risks or means of these comparisons alike, such as "9 in 100"."""
         estimates = [group.estimate for comparison in comparisons for group in comparison.groups]
         if self.is_risk:
             return Scale.of_risks([estimate.value for estimate in estimates], difference, is_shown=is_shown)
@@ -204,7 +204,7 @@ class Wording:
 
 @dataclass(frozen=True)
 class _OneColumn:
-    """Chooses the sentence about the column in question, whose planned test has the p-value `p`."""
+    """Chooses the headline sentence about the exposure column. `p` is the p-value of that column's main test."""
 
     wording: Wording
     column: Column
@@ -372,7 +372,7 @@ class _OneColumn:
         return Headline(sentence, compatible, shows_ratio=agrees or not is_significant or not measure.is_timed)
 
     def _without_groups(self, is_significant: bool) -> Headline:
-        """Return the headline for a column that has a coefficient or a test, but no risks or means per group."""
+        """Return a column's headline from its coefficient or test only, for a result without group risks or means."""
         subject, direction, p = self._measure.subject(), self._direction, p_text(self.p)
         if not is_significant or direction is None:
             return self._by_level(is_significant=is_significant)

@@ -14,13 +14,15 @@ Record = Mapping[str, Any]
 
 
 def findings_in(report: Report, kind: str, columns: Sequence[str], about: str) -> Findings:
-    """Return the findings in a results table. Without a covariance, tests of several rows use Bonferroni's rule.
+    """Build a regression's `Findings` from the rows of its results table, for a report that has none.
+
+    The coefficients' covariance is not used, so joint tests of several rows use Bonferroni's correction.
 
     Args:
         report: The regression's report.
         kind: The kind of regression.
         columns: The columns of the model, without interactions.
-        about: The column that the plan asks about; "" for none.
+        about: The exposure column that the analysis plan names; "" for none.
     """
     rows: dict[tuple[str, ...], list[Record]] = {}
     for record in report.records:

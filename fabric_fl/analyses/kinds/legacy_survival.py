@@ -1,4 +1,4 @@
-"""Write the sentences and the warning about survival curves that pool all organisations' records.
+"""Write the result sentences and a warning for Kaplan-Meier curves that are not adjusted for organisation.
 
 Earlier versions computed their curves in this way.
 """

@@ -17,7 +17,10 @@ from fabric_fl.data.labels import as_words
 
 
 class _Linked(Regression):
-    """The wording that differs for a linked regression, which `analyses.linked` computes without a `Study`."""
+    """The base class that adapts a regression's sentences to a vertical federated (linked) regression.
+
+    Such a regression has no `Study`; the package `analyses.linked` computes it.
+    """
 
     has_calculator = reveals_categories = False
 
@@ -54,7 +57,7 @@ class _Linked(Regression):
 
 
 class LinkedLinear(_Linked, Linear):
-    """Describes a linked linear regression, which compares the means of a number."""
+    """Writes the plan, result and methods sentences for a vertical federated (linked) linear regression."""
 
 
 class LinkedLogistic(_Linked, Logistic):

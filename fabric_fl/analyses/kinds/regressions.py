@@ -36,12 +36,12 @@ _OTHER_WORDS = {"up", "until", "to", "of", "in", "observed", "then"}
 
 
 class Regression(ComparativeAnalysis):
-    """The base class that describes a regression in words.
+    """The base class that writes the plan, result and methods sentences for a regression.
 
     Attributes:
         name: Name of the method in a paper.
-        study: The `Study` class that computes the tasks whose options include the version `v`.
-        sandwich: The name of its robust standard errors.
+        study: The `Study` class that computes the regression, except in old tasks that have no version number.
+        sandwich: The name of its robust standard errors, such as "HC0".
     """
 
     name: ClassVar[str]
@@ -215,7 +215,7 @@ class Regression(ComparativeAnalysis):
 
 
 class Linear(Regression):
-    """Describes a linear regression, which compares the means of a number."""
+    """Writes the plan, result and methods sentences for a linear regression."""
 
     name, effect, sandwich = "Linear regression", "difference", "HC1"
     study = families.Linear
@@ -228,7 +228,7 @@ class Linear(Regression):
 
 
 class Logistic(Regression):
-    """Describes a logistic regression, which compares the risks of a yes-or-no outcome."""
+    """Writes the plan, result and methods sentences for a logistic regression, and checks its study design."""
 
     name, effect = "Logistic regression", "odds ratio"
     study = families.Logistic
@@ -284,7 +284,7 @@ class Logistic(Regression):
 
 
 class Poisson(Regression):
-    """Describes a Poisson regression, which compares the means of a count."""
+    """Writes the plan, result and methods sentences for a Poisson regression."""
 
     name, effect = "Poisson regression", "rate ratio"
     study = families.Poisson
@@ -306,7 +306,7 @@ class Poisson(Regression):
 
 
 class Cox(Regression):
-    """Describes a Cox regression, which compares the times until an event."""
+    """Writes the plan, result and methods sentences for a Cox regression."""
 
     name, effect, sandwich = "Cox regression", "hazard ratio", "Lin and Wei"
     study = families.Cox

@@ -19,7 +19,7 @@ from fabric_fl.data.spec import DataSpec
 
 
 class Summary(Analysis):
-    """Describes summary statistics or a Table 1 in words."""
+    """Writes the plan, result and methods sentences for summary statistics or a table by group (Table 1)."""
 
     is_test = False
     companion = -1

@@ -22,14 +22,18 @@ from fabric_fl.data.spec import DataSpec
 
 
 class Survival(ComparativeAnalysis):
-    """Describes a survival analysis in words, and selects the class that computes each version."""
+    """Writes the sentences for a Kaplan-Meier analysis, and selects the `Study` class that computes its curves."""
 
     is_risk = is_timed = True
     companion = 1
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
-        """Return the `Study` class that computes the survival curves of the version that the options name."""
+        """Return the `Study` class that computes survival curves with the options `fields`.
+
+        The option `v` selects an implementation by version number. Old tasks without it get the original
+        implementation.
+        """
         if fields is not None and fields.get("v") is None:
             return first.Survival
         versions = {lifetable.VERSION: lifetable.LifeTable, weighted_km.VERSION: weighted_km.WeightedCurves}

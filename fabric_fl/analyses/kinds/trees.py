@@ -16,7 +16,7 @@ from fabric_fl.data.labels import as_words
 
 
 class BoostedTrees(Analysis):
-    """Describes boosted trees, which predict the target from histograms of the other columns."""
+    """Writes the plan, result and methods sentences for an analysis with gradient-boosted trees."""
 
     defaults: ClassVar = {"strict": True}  # so that no difference between two totals reveals a small group
     is_test = False

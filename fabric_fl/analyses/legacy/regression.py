@@ -73,7 +73,7 @@ EMPTY, SEPARATED = "too few in it", "alike"
 
 @dataclass(frozen=True)
 class Fit:
-    """A fitted first-generation regression, on the standardised scale.
+    """A regression fitted by the original implementation, which old tasks use. Values are on the standardised scale.
 
     Attributes:
         records: Number of included records.
@@ -105,7 +105,7 @@ class Fit:
 
 
 class Regression(Study):
-    """A linear, logistic, Poisson or Cox regression; `kind` is one of `KINDS`.
+    """The original implementation of linear, logistic, Poisson and Cox regression, kept for old tasks.
 
     Its options are `columns`, `reference`, `penalty`, `robust`, and `time` of a Cox or Poisson regression; see
     `fabric-fl docs statistics`.
@@ -393,7 +393,7 @@ def _times_log(count: float, share: float) -> float:
 def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
     """Yield each term's estimate, interval and p-value as a dict, or the reason why it has no estimate.
 
-    Estimates are per `Term.per` units of the predictor.
+    An estimate refers to an increase of the predictor by the dict's `per`, such as 10 years of age.
     """
     beta, covariance = study.in_units(fit)
     freedom = float(max(1, fit.records - fit.rank)) if study.kind == LINEAR else None

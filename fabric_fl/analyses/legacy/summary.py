@@ -49,7 +49,10 @@ class Summary(Study):
         self.fields["columns"] = names
 
     def check(self) -> None:
-        """Do nothing: unlike a regression, summary statistics need no minimum number of outcomes."""
+        """Do nothing: unlike a regression, summary statistics need no minimum number of outcomes.
+
+        Small groups are excluded later, by `usable`.
+        """
 
     def _factors(self) -> Iterator[Factor]:
         """Yield the variables to summarise: one per numeric column, per yes-no column and per level of a category."""

@@ -35,10 +35,10 @@ _MAX_COUNTS = 1 << 18  # in a model
 
 
 class Survival(Study):
-    """A Kaplan-Meier analysis of the pooled counts of events and censored records in each time step.
+    """The original Kaplan-Meier analysis, which pools the counts of events and censored records in each time step.
 
-    `time` names the column with the time until the event or the end of observation, `by` a column whose groups are
-    compared, and `step` says how long a step is, in the unit of the time.
+    The option `time` names the column with the time until the event or censoring, and `by` a column whose groups are
+    compared. `step` is the length of a time step, in the unit of the time column.
     """
 
     def _read(self, options: Options) -> None:

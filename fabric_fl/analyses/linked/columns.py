@@ -28,7 +28,7 @@ _MAX_SUM_OF_SQUARES = 2.0**61
 
 
 class LinkedDesign:
-    """The predictors and outcome of one linked regression, across all holders.
+    """The predictors and outcome of a vertical federated (linked) regression, and which organisation holds each.
 
     Args:
         kind: `linear` or `logistic`.
@@ -37,8 +37,9 @@ class LinkedDesign:
 
     Attributes:
         fields: The options as the task's record stores them.
-        whole: The schema before numbers are cut into levels.
-        owners: MSP id of the holder of each predictor, in order and without the intercept, then of the target.
+        whole: The schema before numeric columns are converted to categories at the task's cut points.
+        owners: MSP ID of the organisation that holds each predictor, in order and without the intercept, then of the
+            organisation that holds the target.
 
     Raises:
         StudyError: The options do not fit the schema.

@@ -6,9 +6,11 @@ from fabric_fl.errors import FabricFLError
 
 
 class CrossingError(FabricFLError):
-    """A linked analysis cannot continue, so each party that detects the cause ends the task.
+    """A vertical federated (linked) regression cannot continue, so each party that detects the cause ends the task.
 
-    FL-CROSS-MANY, FL-CROSS-FEW, FL-CROSS-GROUPS or FL-CROSS-APART.
+    The code gives the cause: too many records (FL-CROSS-MANY), too few people in common (FL-CROSS-FEW), a column that
+    singles people out (FL-CROSS-GROUPS), data that cannot be fitted (FL-CROSS-APART), or parties whose messages kept
+    differing (FL-EXCHANGE-DIFFERS).
     """
 
     code = "FL-CROSS"

@@ -56,11 +56,11 @@ def others(*parties: int) -> tuple[int, ...]:
 
 @dataclass(frozen=True)
 class Received:
-    """The messages that a party has received in one exchange.
+    """The messages that a party has received in one communication step of the secure computation.
 
     Attributes:
         messages: The messages that the party reads, by name.
-        sizes: Size in bytes of every message of the exchange.
+        sizes: Size in bytes of every message of the step, including those for other parties.
         digests: SHA-256 of every message, as 64 hex digits.
     """
 
@@ -71,12 +71,12 @@ class Received:
 
 @dataclass
 class Exchange:
-    """One party's side of one communication step: the messages that it writes, and those that it reads.
+    """One party's side of one communication step of the four-party secure computation: what it sends and reads.
 
     Attributes:
         number: Number of the exchange, from 1.
         me: This party's index, from 0 to 3.
-        keys: The key K_i of each other party i.
+        keys: The three keys that this party holds, by index. Key i is known to every party except party i.
         written: This party's messages, by name.
         names: Names of all messages of the exchange.
         progress: Status text that is shown during the exchange.
@@ -133,7 +133,9 @@ class Exchange:
         return stream(self.keys[party], f"{label}/{self.number}/{name}", shape)
 
     def share_input(self, name: str, owner: int, shape: Shape, numbers: UInt64 | None) -> Parts:
-        """Split an array that only the party `owner` knows into secret shares; other parties pass None as `numbers`.
+        """Split an array that only the party `owner` knows into four secret shares, and return this party's three.
+
+        The owner passes the array as `numbers`, and the other parties pass None.
 
         Returns:
             This party's shares. The share at the index `owner` arrives when `take` processes the received messages.
@@ -245,11 +247,11 @@ def product_terms(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
 
 
 def elementwise_terms(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int], UInt64]:
-    """Return a function that computes one summand of the row-wise sums Σ x·y of two secret-shared arrays.
+    """Return a function for securely computing Σ x·y over people, for each row of two secret-shared arrays.
 
     The arrays are `[rows, people]`, and each 0/1 row of `weights` selects a subset of people to sum over. The function
-    takes the indices of two shares that this party holds, and returns `[subsets, rows]`. The summands of all six pairs
-    of shares add up to the sums, which `Exchange.open` reveals.
+    takes the indices of two shares that this party holds, and returns their contribution, `[subsets, rows]`. The
+    contributions of all six pairs of shares add up to the sums, which `Exchange.open` reveals.
     """
 
     def terms(i: int, j: int) -> UInt64:

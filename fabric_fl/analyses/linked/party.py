@@ -63,14 +63,15 @@ Steps = Generator[Exchange, Received, "Outcome"]
 
 @dataclass(frozen=True)
 class Plan:
-    """The public description of a linked regression's columns, from the task's record.
+    """The public layout of a vertical federated regression, which all four parties of its secure computation know.
 
     Attributes:
         is_logistic: Whether the regression is logistic; else it is linear.
-        owners: MSP id of each column's holder, in the order of the model, with the target last.
+        owners: MSP ID of the organisation that holds each column, in the order of the model, with the target last.
         bits: Number of fractional bits of each column.
-        records: Maximum number of records of each holder.
-        rules: Number of linkage rules.
+        records: Maximum number of records of each organisation that holds columns.
+        rules: Number of combinations of identifying fields, such as name and date of birth, by which people are
+            matched.
         least: Minimum number of people with each value of an indicator.
     """
 
@@ -88,7 +89,7 @@ class Plan:
 
 @dataclass(frozen=True)
 class PartyRound:
-    """A round, and the order of its four parties.
+    """Identifies one round of a linked regression's secure computation, and the four parties that run it.
 
     Attributes:
         opened: Id of the transaction that opened the round.
@@ -105,11 +106,11 @@ class PartyRound:
 
 @dataclass(frozen=True)
 class HolderInput:
-    """A holder's private input to a linked regression.
+    """The private data that one organisation supplies to a vertical federated regression.
 
     Attributes:
-        keys: Linkage key of each record under each rule.
-        columns: Fixed-point values, `[columns, records]`.
+        keys: Each record's normalised identifying fields, for each combination of fields by which people are matched.
+        columns: The values of the organisation's columns in fixed point, `[columns, records]`.
     """
 
     keys: Sequence[Sequence[Key]] = field(repr=False)
@@ -131,10 +132,10 @@ class HolderInput:
 
 @dataclass(frozen=True)
 class Outcome:
-    """What a party publishes at the end of the protocol.
+    """What one party publishes in its update when a linked regression's secure computation ends.
 
     Attributes:
-        pieces: This party's messages of the final sums, by name.
+        pieces: The protocol messages that this party sent to reveal the final sums, by name.
         beta: The coefficients at which score and information were computed; None for a linear regression.
     """
 
@@ -517,9 +518,9 @@ class Party:
     def _halves(self, exchange: Exchange, name: str, angle: Parts, bits: int, *, weighed: bool) -> list[Parts]:
         """Secret-share the sines and cosines from which the logistic function's Fourier series is evaluated.
 
-        The series' argument, `angle`, is each person's scaled linear predictor. It is the sum of two halves. Each half
-        is known to two of the four parties, who compute its sines and cosines and secret-share them. With `weighed`,
-        they are for the logistic function's derivative. The result has the shares for each batch of people.
+        The series' argument, `angle`, is each person's scaled linear predictor, and is the sum of two halves. Each half
+        is known to two of the four parties, who compute and share its sines and cosines. If `weighed` is true, the
+        series is that of the logistic function's derivative. The result has the shares for each batch of people.
         """
         blocks: list[Parts] = []
         rows = len(waves(np.zeros(1, np.uint64), self._period, bits, slope=weighed, turned=False))

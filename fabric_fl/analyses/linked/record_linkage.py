@@ -98,7 +98,8 @@ def records_in(sizes: Mapping[str, int], party: int, rules: int) -> int:
 def places(key: bytes, records: int) -> Places:
     """Return a pseudorandom permutation that shuffles an organisation's records for record linkage.
 
-    That organisation does not know `key`, so the positions of matches do not show it which of its records matched.
+    Matches are announced as positions in the shuffled list. That organisation does not know `key`, so it cannot work
+    out which of its records matched.
     """
     return np.argsort(stream(key, "mix", (records,)), kind="stable")
 

@@ -117,7 +117,7 @@ class Products:
 
 
 class SumRequest(NamedTuple):
-    """The next sum that a logistic regression needs revealed.
+    """A request from a linked logistic regression's optimiser to compute the score or information matrix securely.
 
     Attributes:
         beta: Coefficients at which to compute the sum.
@@ -137,8 +137,8 @@ def logistic(products: Products) -> Path:
     """Fit a logistic regression by BFGS on secret-shared data, as a generator that returns the coefficients.
 
     The generator yields a `SumRequest` whenever it needs the gradient or the information matrix at some coefficients.
-    The caller computes these sums over all people securely, and sends them back. `products` holds Σ x·xᵀ of all
-    columns, which gives the starting values.
+    The caller computes these sums over all people securely, and sends them back. The returned coefficients are those at
+    which the last sums were computed. `products` holds Σ x·xᵀ of all columns, which gives the starting values.
 
     References:
         Broyden 1970, Fletcher 1970, Goldfarb 1970 and Shanno 1970: the update of the inverse Hessian.

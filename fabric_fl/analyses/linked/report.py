@@ -39,7 +39,7 @@ class Layout:
 
     @classmethod
     def of(cls, design: LinkedDesign) -> Layout:
-        """Return the names and shapes of the totals that a linked linear or logistic regression commits."""
+        """Return the names and shapes of the arrays in a linked linear or logistic regression's committed model."""
         columns = len(design.owners)  # the constant instead of the target
         products = {"sums": (columns + 1, columns + 1)}
         if design.kind != LOGISTIC:

@@ -57,9 +57,9 @@ def records_brought(task: Task, round_: Round, sizes: Mapping[str, int]) -> dict
 def pieces_at(party: int, sizes: Mapping[str, int]) -> list[tuple[str, int]]:
     """Return the name and length of each array in one party's update for a linked regression, in order.
 
-    `sizes` gives the length of each sum that the secure computation reveals. The update has three arrays per sum: the
-    message that this party wrote together with each other party. The coefficients, "beta", come last if `sizes` has
-    them.
+    `sizes` gives the length of each sum that the secure computation reveals. To reveal a sum, each pair of the four
+    parties sends one message, so a party's update has three messages per sum. The coefficients, "beta", come last if
+    `sizes` has them.
     """
     pairs = [f"{min(party, other)}{max(party, other)}" for other in PARTIES if other != party]
     names = sorted(f"{name}.{pair}" for name in sizes for pair in pairs if name != "beta")

@@ -56,13 +56,13 @@ _TRIAL = (Option("yes", "Yes, this was a trial"), Option("no", "No"), Option("un
 
 @dataclass(frozen=True)
 class CandidateColumn:
-    """A column that the question can use.
+    """A column of the analyst's table that the form offers for the analysis.
 
     Attributes:
-        line: Preview of how the column was read.
+        line: Preview of how the column was parsed.
         label: Name of the column in the question and the result.
-        is_used: Whether the question uses it.
-        is_fixed: Whether it is the outcome, the column asked about or the time, which the analyst cannot leave out.
+        is_used: Whether the analysis includes it.
+        is_fixed: Whether it is the outcome, the exposure or the follow-up time, which the analyst cannot deselect.
         units: The units among which the analyst can choose; none if the table names the unit.
     """
 
@@ -75,21 +75,21 @@ class CandidateColumn:
 
 @dataclass(frozen=True)
 class InterpretedQuestion:
-    """A draft question: the interpreted table, the open points, and once these are settled the schema and plan.
+    """A draft analysis made from an analyst's table and research question, with what the analyst must still decide.
 
     Attributes:
         form: The analyst's answers, completed by the program's guesses.
         look: Preview of the columns that the question uses.
         columns: All columns that the question can use.
         left_out: The other columns of the table.
-        fits: The kinds of question that can be asked about this outcome.
+        fits: The kinds of research question that can be asked about this outcome.
         times: The columns that can hold the time until the outcome.
-        needs: The points that only the analyst can decide, including answered ones that can be changed.
-        schema: Text of the schema file; empty while a point is open. This and the following attributes name columns by
-            their labels.
-        reading: How the analyst's table is read with that schema.
+        needs: The form questions and problems for the analyst, including answered questions that can be changed.
+        schema: Text of the schema file; empty until all of `needs` are resolved. This and the following attributes name
+            columns by their display labels.
+        reading: The options for parsing the analyst's table with that schema.
         model: The kind of model that answers the question, and its options.
-        plan: The plan, as far as it follows from the question.
+        plan: The analysis plan, as far as it follows from the question.
         detectable: The smallest difference that would be detected, in sentences; empty if it is unknown.
         advice: A warning that the question has too many columns; empty if it does not.
     """
@@ -161,7 +161,7 @@ def understand(
 
 
 class _QuestionBuilder:
-    """Guesses the question, previews the table for it, and plans the analysis."""
+    """Turns an analyst's table and form entries into a draft analysis, guessing what the analyst has not entered."""
 
     def __init__(self, path: Path, columns: Columns, history: History | None) -> None:
         self._path = path
@@ -204,9 +204,10 @@ class _QuestionBuilder:
         return preview_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
 
     def _guessed(self, unfit: set[str]) -> QuestionForm:
-        """Return the analyst's form with guesses for the unanswered kind of question, exposure and columns to use.
+        """Return the analyst's form, with guesses for any missing kind of question, exposure and columns to analyse.
 
-        The columns in `unfit` are used only if the analyst chose them, or if the question needs them.
+        `unfit` names columns that are included only if the analyst chose them, or if they are the outcome, the exposure
+        or the follow-up time.
         """
         form, others = self._form, self._others
         groups = [name for name in others if self._columns.fields[name]["kind"] != NUMBER]

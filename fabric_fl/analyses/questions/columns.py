@@ -51,12 +51,12 @@ _LONGEST_LABEL = 80
 
 @dataclass(frozen=True)
 class LeftOut:
-    """A column of the table that a question cannot use as it is.
+    """A column of the analyst's table that cannot be analysed directly, such as a date or an identifier.
 
     Attributes:
         header: Its header.
         why: Why the column is left out; for a column of dates, what is computed from the dates instead.
-        kind: date, identifies or text.
+        kind: What the column holds: "date", "identifies" for personal identifiers, or "text".
     """
 
     header: str
@@ -65,20 +65,20 @@ class LeftOut:
 
 
 class Columns:
-    """Draft the columns of a table, and guess its outcome, its follow-up time and the age.
+    """Drafts a schema from an analyst's table, and guesses the outcome, follow-up time and age columns.
 
     Args:
         path: The table.
         form: The analyst's answers so far.
-        keeps_reading: Whether the caller keeps the reading options. The table's own codes, such as 2 for yes, then stay
-            out of the schema, because they may mean the opposite in another organisation.
+        keeps_reading: Whether the caller saves the options for parsing the table. If so, the table's own codes, such as
+            2 for yes, stay out of the schema, because they may mean the opposite in another organisation.
 
     Attributes:
         form: The analyst's answers, completed by the guesses.
-        fields: By name, the fields of each column as a schema's file has them.
+        fields: Each column's entry in the schema file, by column name.
         dates: The headers of the columns with dates.
-        needs: The answers that are invalid and must be corrected.
-        labels: By name, what each column is called in the question.
+        needs: Requests to the analyst to correct invalid entries.
+        labels: Each column's display label, by column name.
 
     Raises:
         TableError: The file is not a table, or no question can be asked about its columns.
@@ -99,7 +99,7 @@ class Columns:
 
     @property
     def times(self) -> list[str]:
-        """The columns that can hold the time until the outcome."""
+        """The names of the columns that could be the follow-up time: non-negative numbers in a unit of time or none."""
         return [
             name
             for name, column in self.fields.items()
@@ -122,7 +122,7 @@ class Columns:
         return SPANS[::-1] if fields.get("unit") in SPANS or ("unit" not in fields and is_time) else ()
 
     def left_out(self) -> Iterator[LeftOut]:
-        """Yield each column of the table that a question cannot use as it is, with the reason."""
+        """Yield each column of the analyst's table that cannot be analysed, such as an identifier, with the reason."""
         form = self.form
         for header, why in self.draft.left_out.items():
             if why != DATES:
@@ -273,7 +273,11 @@ class Columns:
         self.fields[AGE] = _span(AGE, born, aged, self._range(AGE, "years"), "years", "120")
 
     def _add_time(self) -> None:
-        """Add a derived column for the time between two dates, if possible, and choose the follow-up time column."""
+        """Choose the follow-up time column, and store the choice in `self.form`.
+
+        If the table has two dates besides the date of birth, a column with the days between them is added first. It is
+        chosen unless the analyst has named another.
+        """
         form, dates = self.form, [date for date in self.dates if date != self.form.born]
         since = until = counted = ""
         if len(dates) > 1:
@@ -300,7 +304,10 @@ class Columns:
         return counts[0] < counts[1]
 
     def _labels(self) -> dict[str, str]:
-        """Return a unique display label for each column, and note an open point for each invalid label entered."""
+        """Return a unique display label for each column, by column name.
+
+        If the analyst entered an invalid label, a request to correct it is added to `self.needs`.
+        """
         labels = {name: name for name in self.fields}
         taken = {heading(name): name for name in (*self.fields, *filter(None, [self.draft.group]))}
         for name in self.fields if self.keeps_reading else ():

@@ -43,7 +43,10 @@ def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
 
 
 def _spec(task: Task, terms: DataSpec) -> tuple[dict[str, Any], bytes]:
-    """Return the specification for `tasks:Create` and the initial model of a plan's survival curves task."""
+    """Return the task specification and initial model for the survival curves that follow the main analysis `task`.
+
+    The specification is the argument of the chaincode function `tasks:Create`.
+    """
     assert terms.plan is not None
     described = describe_study(ModelRequest(CURVES, terms.plan.curves, terms, len(task.trainers)))
     model, initial = described.encoded()

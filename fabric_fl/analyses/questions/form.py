@@ -31,10 +31,12 @@ _OF_NUMBERS = {OFTEN: "Does {about} affect {target}?", NEXT: "Which {target} can
 
 
 def wording(kind: str, *, is_number: bool = False) -> str:
-    """Return the sentence template for a kind of research question, with the blanks `{about}` and `{target}`.
+    """Return the sentence template for a kind of research question, such as "What is associated with {target}?".
+
+    The blank `{target}` is for the outcome's name, and `{about}` for the exposure's.
 
     Args:
-        kind: One of `KINDS`.
+        kind: The kind of question: "soon", "often", "along", "next" or "who".
         is_number: Whether the outcome is a number.
     """
     return (_SENTENCES | _OF_NUMBERS if is_number else _SENTENCES)[kind]
@@ -42,18 +44,20 @@ def wording(kind: str, *, is_number: bool = False) -> str:
 
 @dataclass(frozen=True)
 class QuestionForm:
-    """An analyst's answers so far. The program guesses empty fields. Columns are named as in the table's headers.
+    """An analyst's entries in the web form that turns a table and a research question into an analysis.
+
+    The program guesses empty fields. Columns are named as in the table's headers.
 
     Attributes:
-        kind: One of `KINDS`.
+        kind: The kind of research question, which selects its sentence template; see `wording`.
         target: The column with the outcome.
-        about: The column that is asked about.
-        used: The columns of the question; None lets the program choose.
-        trial: yes, no or unknown: whether the column that is asked about was randomised.
-        control: If that column is a category, the group with which the others are compared.
+        about: The exposure: the column whose effect is asked about.
+        used: The columns to analyse; None lets the program choose.
+        trial: Whether the exposure was randomised: "yes", "no" or "unknown".
+        control: If the exposure is a category, the level with which the others are compared.
         design: The answers to the other questions about the study's design. Each is keyed by the question's text, so
             that an answer is not reused when other columns are chosen.
-        trees: Whether boosted trees predict.
+        trees: Whether to predict with boosted trees instead of a regression.
         time: The column with the time until the outcome.
         at: The time at which the groups are compared, in that column's unit; empty lets the follow-up decide.
         since: The header of the date from which that time is counted.
@@ -63,8 +67,8 @@ class QuestionForm:
         kinds: By column, what it is: yes-no, number, category or date.
         ranges: By column, the lowest and highest plausible value.
         labels: By column, its name in the question and the result.
-        reading: How the table is read.
-        population: The ID of the earlier population that the patients belong to, or `populations.NEW`.
+        reading: The options for parsing the table.
+        population: The ID of an earlier analysis's patient population, or `populations.NEW` for a new one.
         patients: What the patients of a new population are called.
         replaces: The ID of the question that this one corrects.
         earlier: By column, its `kind`, `unit`, `low` and `high` in the corrected question. These values apply unless

@@ -19,11 +19,11 @@ from fabric_fl.tabular.local_table import OwnTable
 
 @dataclass(frozen=True)
 class History:
-    """What an organisation knows of earlier questions.
+    """The sources from which the form finds out whether a table's patients were in an earlier analysis.
 
     Attributes:
-        private: Its private folder, with notes on its earlier tables.
-        populations: The patients that the questions on the ledger name.
+        private: The organisation's private folder, with its notes on the tables of earlier analyses.
+        populations: The patient populations that the analyses on the ledger name.
     """
 
     private: Path
@@ -32,12 +32,13 @@ class History:
 
 @dataclass(frozen=True)
 class Patients:
-    """The patient population of a question, with the points that the analyst must decide about it.
+    """The patient population that an analysis studies, with the form's questions to the analyst about it.
 
     Attributes:
         needs: The questions that the analyst is asked about the population.
         population: The chosen population; None until the analyst has answered.
-        reading: The table's reading options, with any answers about shared patients that the analyst's choice implies.
+        reading: The options for parsing the table. They include any answers, implied by the analyst's choice, on
+            whether the table shares patients with earlier populations.
     """
 
     needs: Sequence[OpenQuestion]
@@ -48,8 +49,9 @@ class Patients:
 def patients(path: Path, schema: Schema, reading: ReadingOptions, form: QuestionForm, history: History) -> Patients:
     """Return the patient population that the analyst chose for a research question, and the form's questions about it.
 
-    A population is a named group, such as "Adults with heart failure", by which other organisations choose their
-    records. A comparison with the tables of earlier research questions may propose one, but only the analyst chooses.
+    A population is a named group, such as "Adults with heart failure". Other organisations use the name to choose their
+    records. If the analyst's table resembles that of an earlier research question, the form proposes that question's
+    population, but only the analyst chooses.
     """
     known = {each.id: each for each in history.populations}
     needs, chosen, is_proposed = [], NEW, False

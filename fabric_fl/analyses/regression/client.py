@@ -43,7 +43,10 @@ from fabric_fl.data.values import Mask
 
 
 class FederatedRegression(SharedRegression):
-    """A linear, logistic, Poisson or Cox regression that computes totals from an organisation's records."""
+    """Computes the sums over an organisation's records for a linear, logistic, Poisson or Cox regression.
+
+    It also reports the results and predicts from a committed model.
+    """
 
     def usable(self, table: Table) -> Table:
         """Return the complete records, or no records if there are too few of them."""
@@ -100,7 +103,10 @@ class FederatedRegression(SharedRegression):
 
     @cached_property
     def stages(self) -> Stages:
-        """Return the schedule of extra totals (for risks, curves and tests) that are summed alongside the fit."""
+        """Return which further sums each round collects, besides those that fit the coefficients.
+
+        They serve standardised risks, survival curves and tests. Tasks of older versions collect none.
+        """
         return stages_of(self) if self.version >= STAGED else Stages()
 
     def _staged(self, table: Table, state: NewtonState, known: Known, repeated: encoding.Integers) -> dict[str, Any]:

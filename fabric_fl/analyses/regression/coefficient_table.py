@@ -116,7 +116,7 @@ def _has_people(study: SharedRegression, fit: Fit, row: Row) -> bool:
 def _records(study: SharedRegression, fit: Fit) -> Iterator[dict[str, Any]]:
     """Yield each table row's estimate, interval and p-value as a dict, or the reason why it has no estimate.
 
-    Estimates are per `Term.per` units of the predictor.
+    An estimate refers to an increase of the predictor by the dict's `per`, such as 10 years of age.
     """
     freedom = study.freedom(fit.state, fit.rank) if study.kind == LINEAR else None
     critical_value = quantile(freedom)
@@ -211,7 +211,7 @@ def baseline(study: SharedRegression, fit: Fit) -> Float64:
 
 
 def _intercept(study: SharedRegression, fit: Fit) -> dict[str, Any]:
-    """Return the table row of the intercept: the linear predictor of the reference record (`baseline`)."""
+    """Return the intercept's table row: the linear predictor with numbers at 0 and categories at their reference."""
     intercept = float(np.sum(baseline(study, fit) * fit.slopes)) + (0.0 if study.common else fit.intercept)
     if study.kind == LINEAR and isinstance(study.target, Number):
         center, scale = map(float, study.terms.scaling[study.target.name])

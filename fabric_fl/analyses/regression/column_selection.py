@@ -37,13 +37,14 @@ _MAX_PREDICTORS = 400
 
 @dataclass(frozen=True)
 class Verdicts:
-    """The status of each candidate predictor after the group sizes were counted.
+    """Whether each candidate predictor describes enough people to stay in the model, or why it is dropped.
 
     Attributes:
-        why: Status of each predictor, such as `KEPT` or `FEW`, `[columns]`.
-        about: For `FEW` and `FEW_ORGANISATIONS`, the number of organisations with enough people; for `SAME`, the index
-            of the nearly equal predictor.
-        sizes: People in each predictor's group, rounded to base 3; for a number, those without its most common value.
+        why: Status code of each predictor, such as `KEPT`, or `FEW` for too few people, `[columns]`.
+        about: A detail of each status. If a predictor has too few people, or enough at too few organisations, it is the
+            number of organisations with enough people. If it nearly equals another predictor, it is that one's index.
+        sizes: Number of people that each predictor describes, from counts rounded to multiples of three. For a numeric
+            predictor, these are the people without its most common value.
     """
 
     why: npt.NDArray[np.int64]
@@ -195,13 +196,14 @@ class Design:
         return counts
 
     def merge_small_levels(self, table: Table, why: npt.NDArray[np.int64]) -> Table:
-        """Return the records with each small level recoded as the level that the schema's `join` names.
+        """Return the records with each level that has too few people recoded as the level into which it is merged.
 
-        A small level without such a rule counts as the largest level, which has no predictor.
+        The schema's `join` rules name that level. A small level without a rule is not recoded: it has no indicator in
+        the model, so it counts as the largest level, which has none either.
 
         Args:
             table: The records.
-            why: Status of each predictor; see `Verdicts`.
+            why: For each candidate predictor, whether it is kept in the model, or why it was dropped; see `Verdicts`.
         """
         joins = tuple(self.joins(why))
         if not joins:

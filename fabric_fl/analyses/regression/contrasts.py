@@ -51,11 +51,11 @@ class Row:
 
 
 class Contrasts:
-    """Builds the rows of a results table.
+    """Builds the rows of a regression's results table, each as a linear combination (contrast) of its coefficients.
 
     Args:
         design: The candidate predictors.
-        verdicts: Status of each predictor.
+        verdicts: For each candidate predictor, whether it is kept in the model, or why it was dropped.
         mean: Mean of each predictor.
         deviation: Standard deviation of each predictor.
         least: The schema's minimum cell size.

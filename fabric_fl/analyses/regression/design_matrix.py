@@ -129,7 +129,7 @@ class Term:
 
 @dataclass(frozen=True)
 class Predictors:
-    """The columns of a design matrix, in order."""
+    """The predictors of a regression, one for each column of its design matrix, in order."""
 
     terms: tuple[Term, ...]
 
@@ -283,9 +283,9 @@ def _reference_level(terms: DataSpec, column: Column, wanted: str | None) -> int
 
 
 def complete(table: Table, columns: Sequence[Column], needed: Sequence[str] = ()) -> Mask:
-    """Return a mask of the records with a value in all `needed` columns, and in all `columns` that require one.
+    """Return a mask of the records that have every required value.
 
-    A column that the schema flags has a missing-value indicator, and so does not require a value.
+    All columns in `needed` require a value. So do the `columns`, except those that have a missing-value indicator.
     """
     is_complete = np.ones(len(table), np.bool_)
     for name in (*needed, *(column.name for column in columns if not column.flagged)):

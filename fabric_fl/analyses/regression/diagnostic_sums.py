@@ -32,17 +32,18 @@ RANGES = 50
 
 @dataclass(frozen=True)
 class DiagnosticSums:
-    """The diagnostic totals of one organisation, or of all combined.
+    """The sums for a regression's diagnostic tests, over one organisation's records or over all organisations.
 
     Attributes:
-        spread: Per table row, the robust variance of the crude estimate.
-        cochran_q: Per table row, Cochran's Q: the squared standardised distances of local from common estimates.
-        organisations: Per table row, the number of organisations that have a local estimate.
-        time: In a Cox model, Σ t·(x - x̄) over events, where x̄ is the mean of the risk set.
+        spread: Per row of the results table, the robust variance of the unadjusted estimate.
+        cochran_q: Per row, Cochran's Q: the squared standardised distances of local from common estimates.
+        organisations: Per row, the number of organisations that have a local estimate.
+        time: In a Cox model, Σ t·(x - x̄) over events, where t is the scaled event time, x the record's predictors, and
+            x̄ their mean in the risk set.
         first: Σ t·V, where V is the covariance matrix of the risk set.
         second: Σ t²·V.
-        ranges: In version 3 of a logistic regression, the counts of yes and no outcomes by range of predicted risk,
-            `[ranges, 2]`.
+        ranges: The counts of yes and no outcomes per bin of predicted risk, `[bins, 2]`. Only logistic regressions of
+            version 3 collect them.
     """
 
     spread: Float64
@@ -141,7 +142,7 @@ def _own_estimates(
 def risk_ranges(records: Records, beta: Float64, scale: Float64) -> Float64:
     """Return an organisation's numbers of records with and without the outcome, per bin of predicted risk.
 
-    The shape is `[RANGES, 2]`. Bins with few records are merged with their neighbours.
+    There are 50 equally wide bins, so the shape is `[50, 2]`. Bins with few records are merged with their neighbours.
     """
     if not records.is_informative:
         return np.zeros((RANGES, 2))

@@ -67,7 +67,10 @@ def _timeline(study: SharedRegression) -> Timeline:
 
 @dataclass(frozen=True)
 class Additions:
-    """The comparisons and predictions that a regression adds to its fit, once its predictors are selected."""
+    """Sets up what a regression computes besides its coefficients: standardised risks, curves and predictions.
+
+    It needs a `state` in which the predictors have been selected.
+    """
 
     study: SharedRegression
     state: NewtonState
@@ -114,7 +117,7 @@ class Additions:
 
     @property
     def has_other_columns(self) -> bool:
-        """Return whether the model has kept more than one column of the table."""
+        """Return whether the regression's kept predictors come from several columns, so that estimates are adjusted."""
         return len(self.study.predictors(self.state).columns) > 1
 
     @property
@@ -135,7 +138,10 @@ class Additions:
 
     @cached_property
     def standardised_curves(self) -> StandardisedCurves | None:
-        """Return the object that computes a Cox model's standardised survival curves by exposure, or None."""
+        """Return the `StandardisedCurves` that computes a survival curve for each level or value of the exposure.
+
+        The result is None unless the regression is a Cox model with an exposure whose values can be compared.
+        """
         if self.about is None or self.study.kind != COX:
             return None
         uses_model = self.has_other_columns or not self.about.has_levels
@@ -151,8 +157,8 @@ class Additions:
 
         Args:
             records: The organisation's records; at least one.
-            known: Such sums from earlier rounds, added over all organisations.
-            fit: The regression's final coefficients applied to these records; None if this round does not need them.
+            known: The sums of earlier rounds, by name, added over all organisations.
+            fit: The converged regression applied to these records; None if this round does not need it.
         """
         study, table, due = self.study, records.table, self.study.stages.due(known)
         if not known:

@@ -36,17 +36,18 @@ class Fit:
         why: Reason why a row has no estimate, by row index.
         rank: Number of predictors that have a coefficient, without the intercept.
         log_likelihood: Log-likelihood at the final coefficients.
-        intercept: The intercept for people of any organisation, for the columns of `FederatedRegression.predictors`;
-            see `prediction.py`. In earlier versions and linear regressions it is the records' mean intercept. In a Cox
-            model it gives the average patient a hazard ratio of 1.
+        intercept: One intercept for people of any organisation, for predictions from the design matrix of
+            `FederatedRegression.predictors`; see `prediction.py`. In earlier versions and linear regressions it is the
+            mean over all records of their organisation's intercept. In a Cox model it gives the average patient a
+            hazard ratio of 1.
         checks: The last round's totals for robust errors, dispersion and the link test.
-        slopes: Coefficients of the kept predictors, in the units of `Predictors.matrix`.
+        slopes: Coefficients of the kept predictors, for the design matrix that `Predictors.matrix` returns.
         inverse: Inverse information matrix A⁻¹, on the standardised scale.
         diagnostics: The last round's diagnostic totals; empty in older analyses.
         crude: Unadjusted estimate and standard error of each row; NaN if it has none.
         matrix: Information matrix A, on the standardised scale.
         spread: Covariance matrix of the standardised coefficients; None if it is robust and not known.
-        known: The totals of the stages that are finished; empty in earlier versions.
+        known: The sums collected so far for standardised risks, curves and tests, by name; empty in earlier versions.
     """
 
     state: NewtonState

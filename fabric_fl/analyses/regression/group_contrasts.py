@@ -30,12 +30,12 @@ _Z_90TH_PERCENTILE = 1.2816  # A tenth of a normal distribution is this many sta
 
 @dataclass(frozen=True)
 class Setting:
-    """One level or value that a column is set to for everyone.
+    """A level or value that a column is set to in every record, to predict the outcome as if everyone had it.
 
     Attributes:
         level: The level's name; "" for a number.
         code: The level's index; None for a number, and for a missing value.
-        number: The number's value, in its unit.
+        number: The value of a numeric column, in its unit; None for a level.
     """
 
     level: str = ""
@@ -51,13 +51,13 @@ class Setting:
 
 @dataclass(frozen=True)
 class ComparedColumn:
-    """The levels or values at which one column is compared.
+    """A column with the levels or values between which the outcome is compared, such as treated and untreated.
 
     Attributes:
         column: The compared column; None for a single group of all people.
         settings: The levels or values, with the reference first.
-        largest: The index of the setting with which levels that are too small are counted.
-        has_unknown: Whether enough people lack a value to be kept separate from that setting.
+        largest: The index in `settings` of the largest level, into which levels with too few people are merged.
+        has_unknown: Whether enough people have a missing value to be kept separate from the largest level.
     """
 
     column: Column | None = None
@@ -77,7 +77,7 @@ class ComparedColumn:
 
     @property
     def groups(self) -> int:
-        """Return the number of groups of people: one per compared level, or a single one for a numeric column."""
+        """Return into how many groups the column divides people: one per compared level; 1 if it has no levels."""
         return len(self.settings) if self.has_levels else 1
 
     def members(self, table: Table) -> npt.NDArray[np.int64]:
@@ -177,12 +177,12 @@ def percentiles_of(
 
 @dataclass(frozen=True)
 class Means:
-    """The mean outcome in each setting, for one or more sets of people.
+    """The mean outcome at each compared level or value of a column, in populations such as everyone and each subgroup.
 
     Attributes:
-        values: Mean outcomes, `[sets, settings]`.
-        covariance: Covariance of the flattened values, `[sets * settings, sets * settings]`; None if it is not known.
-        noise: The variance that the organisations' rounding adds to each value, `[sets]`.
+        values: Mean outcomes, `[populations, levels]`.
+        covariance: Covariance matrix of the flattened `values`; None if it is not known.
+        noise: The variance that the organisations' rounding adds to each value, `[populations]`.
     """
 
     values: Float64
@@ -238,7 +238,8 @@ class Means:
     def differences_p(self, first: int) -> float | None:
         """Return the p-value of a Wald test that the differences between groups are the same in all subgroups.
 
-        The subgroups are the sets of people from index `first` on.
+        The subgroups are the rows of `values` from the index `first` on. The result is None if the test cannot be
+        computed.
         """
         if self.covariance is None:
             return None

@@ -221,12 +221,12 @@ def log_likelihood(records: Records, fitted: Fitted) -> float:
 
 @dataclass(frozen=True)
 class OwnFit:
-    """An organisation's records at the final coefficients.
+    """A converged regression applied to one organisation's records, which gives fitted values and score vectors.
 
     Attributes:
         records: The organisation's records; at least one.
         beta: Coefficients of the kept predictors, on the standardised scale.
-        scale: Divisor of each predictor.
+        scale: Divisor that standardises each predictor.
         inverse: Inverse information matrix A⁻¹.
     """
 
@@ -256,7 +256,7 @@ class OwnFit:
 
     @cached_property
     def _mean(self) -> Float64:
-        """Return the weighted mean of each scaled predictor; zeros with a common intercept."""
+        """Return the IRLS-weighted mean of each scaled predictor; zeros if all organisations share one intercept."""
         return _center(self.records, self.fitted, self.scale)
 
     def centred(self) -> Iterator[tuple[slice, Float64]]:
@@ -287,10 +287,12 @@ class Checks:
     """The last round's totals for robust standard errors, dispersion, the mean intercept and the link test.
 
     Attributes:
-        robust: Per table row, the sum of each person's squared influence on it, in model-based standard errors.
+        robust: Per row of the results table, the sum of each person's squared influence on its estimate. Influences are
+            measured in model-based standard errors.
         pearson: Pearson's statistic, Σ (y - μ)² / variance.
         intercept_sum: The organisation's intercept times its number of records.
-        link: The entries of A and g for the squared linear predictor, which the link test adds as a predictor.
+        link: The entries of the information matrix and score for the squared linear predictor, which the link test adds
+            as a predictor.
     """
 
     robust: Float64

@@ -39,22 +39,24 @@ _DIGITS = 30
 
 @dataclass(frozen=True)
 class NewtonState:
-    """The shared state of a regression's fit. A round computes its sums at `beta` + `step` / 2^`halvings`.
+    """The progress of a regression's fit by Newton's method, which is carried from one federated round to the next.
+
+    A round computes its sums at the coefficients `beta` + `step` / 2^`halvings`.
 
     Attributes:
-        phase: The round's phase, such as `COUNTS` or `FIT`.
+        phase: What the round sums, such as group sizes (`COUNTS`) or likelihood sums (`FIT`).
         matrices: Number of information matrices revealed, including this round's.
         records: Number of included records.
         outcome_sum: Sum of the outcomes, which are scaled in a linear regression.
         squares: In a linear regression, the sum of the squared outcomes; otherwise the total time.
-        several: Number of people with several records, rounded to base 3.
+        several: Number of people with several records, from counts rounded to multiples of three.
         log_likelihood: The log-likelihood at `beta`, with prior and penalty.
         null: Log-likelihood of the model without predictors.
         halvings: Number of times that the step was halved.
         step_length: Length of the last full Newton step, in standard errors.
-        why: Status of each predictor; see `Verdicts.why`.
+        why: Per predictor, whether it is kept in the model, or why it was dropped; see `Verdicts.why`.
         about: Detail of each status; see `Verdicts.about`.
-        sizes: Per predictor, the number of people in its group, rounded to base 3.
+        sizes: Per predictor, the rounded number of people that it describes; see `Verdicts.sizes`.
         separated: Per predictor, whether the outcome is constant among people with it, or among those without it.
         has_prior: Per predictor, whether the log-F(1,1) prior applies to its coefficient.
         yes: Per indicator, the rounded number of people who have it and the outcome.
@@ -65,7 +67,7 @@ class NewtonState:
         step: Newton step from `beta`, before halving.
         missing: Rounded numbers of excluded records: per table column, for a missing value; then because their
             organisation has too few complete records; then in all.
-        unknown: Per table column, the number of included records without a value, rounded to base 3.
+        unknown: Per table column, the rounded number of included records without a value.
     """
 
     phase: float

@@ -54,7 +54,7 @@ def outcome_sizes(records: Records) -> tuple[int, int]:
 
 @dataclass(frozen=True)
 class Predictions:
-    """The predictions of a converged logistic or Poisson regression.
+    """Finds one intercept for all organisations after a logistic or Poisson fit, and computes AUC and calibration.
 
     A record's score is its linear predictor, shifted so that the mean score is the logit or the logarithm of the
     overall risk or rate.
@@ -71,7 +71,7 @@ class Predictions:
 
     @property
     def _centre(self) -> float:
-        """Return the overall log-odds (logistic) or log rate (Poisson), around which the scores are centred."""
+        """Return the outcome's overall log-odds (logistic) or log rate (Poisson) in all organisations' records."""
         state = self.state
         others = state.records - state.outcome_sum if self.family == LOGISTIC else state.squares
         return math.log((state.outcome_sum or 0.5) / (others or 0.5))
@@ -154,9 +154,10 @@ class Predictions:
         return 1 / float(weights.sum()), self.state.mean / self.state.deviation + moved
 
     def _cuts(self, known: Known, least: int) -> list[float]:
-        """Return the risk scores that separate the calibration groups.
+        """Return the values of the centred linear predictor at which one calibration group ends and the next begins.
 
-        Each group expects a tenth of the outcomes, and at least `least` people with and without the outcome.
+        Each group is predicted to hold at least a tenth of all outcomes, and at least `least` people both with and
+        without the outcome.
         """
         edges, people = self._edges, known["logits"]
         outcomes = people * expit((edges[:-1] + edges[1:]) / 2 + self._shift(known))

@@ -71,7 +71,7 @@ def findings_of(study: SharedRegression, fit: Fit, facts: Mapping[str, float]) -
 
 
 class _Results:
-    """The parts of a regression's findings."""
+    """Computes the parts of a fitted regression's `Findings`: effects, tests, group comparisons and curves."""
 
     def __init__(self, study: SharedRegression, fit: Fit) -> None:
         self._study, self._fit, self._state = study, fit, fit.state
@@ -207,7 +207,11 @@ class _Results:
 
     @cached_property
     def _is_compared(self) -> bool:
-        """Return whether the exposure column has coefficients, and the totals for comparing its groups exist."""
+        """Return whether the outcome can be compared between the exposure's levels or values.
+
+        That needs an estimated coefficient for the exposure and, except in a linear regression, the summed risks or
+        curves.
+        """
         about, has_totals = self._additions.about, self._study.kind == LINEAR or {"risks", "curves"} & {*self._known}
         return bool(about and about.column and has_totals and self._forms(about.column.name))
 

@@ -57,7 +57,9 @@ COMMON = "common"
 
 
 class SharedRegression(MultiRoundStudy):
-    """A regression as any member can compute it from committed models, without records.
+    """The base class of federated regressions: it reads their options, and decodes the fit from committed models.
+
+    It needs no records, so any member can use it. The subclass `FederatedRegression` computes an organisation's sums.
 
     Its options are `columns`, `reference`, `penalty`, `robust`, `intercept`, `within`, and `time` of a Cox or Poisson
     regression; see `fabric-fl docs statistics`.
@@ -133,7 +135,10 @@ class SharedRegression(MultiRoundStudy):
         return 1 if self.common else self.organisations
 
     def freedom(self, state: NewtonState, rank: int) -> float:
-        """Return the residual degrees of freedom: records minus `rank` coefficients minus intercepts, at least 1."""
+        """Return the residual degrees of freedom: the number of records minus the number of parameters, at least 1.
+
+        The parameters are the intercepts and `rank` other coefficients.
+        """
         return max(1.0, state.records - rank - self.levels)
 
     @cached_property
@@ -164,8 +169,8 @@ class SharedRegression(MultiRoundStudy):
     def is_adding(self, state: NewtonState, known: Known) -> bool:
         """Return whether this round collects further sums for standardised risks, survival curves or tests.
 
-        It does if some are not yet in `known`, unless the fit was abandoned, or they need final coefficients and the
-        fit has not converged.
+        That is so while `known`, the sums collected so far, is incomplete and the fit has not been abandoned. Sums that
+        need the final coefficients wait until the fit has converged.
         """
         can_go_on = state.has_converged if self.stages.needs_fit(known) else state.phase != STOPPED
         return bool(self.stages.due(known)) and can_go_on
@@ -229,7 +234,7 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def _fit_length(self) -> int:
-        """Return how many numbers store the Newton states of the full and the univariable regressions."""
+        """Return the length of the serialised progress of the main fit and the univariable fits together."""
         return len(self._initial_newton_state.numbers()) + len(self.univariable.start().numbers())
 
     @property
@@ -242,7 +247,10 @@ class SharedRegression(MultiRoundStudy):
 
     @property
     def columns(self) -> int:
-        """Return the size of the information matrix: one per candidate predictor, plus one for any shared intercept."""
+        """Return the size of the information matrix: one per candidate predictor, plus one for any shared intercept.
+
+        That intercept comes first.
+        """
         return len(self.design) + self.common
 
     @property
@@ -315,7 +323,10 @@ class SharedRegression(MultiRoundStudy):
         return self.after(before)[::2]
 
     def after(self, before: Model | None) -> tuple[NewtonState, UnivariableState, encoding.Integers]:
-        """Compute the next round's Newton states from the committed model `before`, which is None in round 1.
+        """Take the next Newton step of the main and the univariable fits, from the committed model `before`.
+
+        In round 1, `before` is None and the fits get their initial state. After the round that counts people, the
+        predictors are selected instead, and a fit that has ended takes no further step.
 
         Returns:
             The state of the regression with all predictors, the state of the univariable regressions, and the sums over
@@ -474,7 +485,7 @@ class SharedRegression(MultiRoundStudy):
 
     @property
     def has_diagnostics(self) -> bool:
-        """Return whether the last round includes diagnostic totals, as it does from version 3 on."""
+        """Return whether the last round collects sums for diagnostic tests, as all tasks from version 3 on do."""
         return self.version > VERSION
 
     def crude_row(self, row: Row) -> Float64:

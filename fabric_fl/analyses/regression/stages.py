@@ -20,10 +20,12 @@ Known = Mapping[str, Float64]
 
 
 class Stages:
-    """The names and sizes of an analysis's totals, in the order in which they are added.
+    """The schedule of the named arrays that an analysis sums over organisations in successive rounds.
+
+    A stage is the set of arrays that one round sums. It may depend on the sums of earlier stages.
 
     Args:
-        stages: For each stage, how many numbers each of its totals has. A stage without totals takes no round.
+        stages: For each stage, the length of each array by name. An empty stage takes no round.
         later: Further stages, which have to wait until a regression's coefficients are final.
     """
 
@@ -69,8 +71,8 @@ class Stages:
     def shared_state(self, known: Known, *, is_adding: bool) -> Float64:
         """Return the vector that carries the sums of earlier rounds, `known`, into the next round's model.
 
-        It starts with the number of stages (rounds of summing) that are finished, and with `is_adding`, which says
-        whether the next round collects another.
+        Its first entry is the number of finished stages, where a stage is a set of arrays that one round sums. The
+        second is `is_adding`, which says whether the next round sums another stage. The finished stages' sums follow.
         """
         if not self.stages:
             return np.zeros(0)

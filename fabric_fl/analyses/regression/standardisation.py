@@ -48,12 +48,13 @@ def risk_sizes(settings: int, subgroups: int, columns: int) -> tuple[dict[str, i
 
 @dataclass(frozen=True)
 class Risks:
-    """The risks or rates by one column, for all people and in each subgroup.
+    """Computes standardised risks or rates at each level or value of the exposure, overall and in each subgroup.
 
     Attributes:
-        compared: The column in question.
-        within: The subgroups; None if there are none.
-        unit: The time for which a rate is added, so that a sum of rates is a number of events; 1 for a risk.
+        compared: The exposure column, with the levels or values that are compared.
+        within: The column whose levels are the subgroups; None if there are none.
+        unit: The exposure time by which each predicted rate is multiplied, so that summed rates are numbers of events;
+            1 for a risk.
     """
 
     compared: ComparedColumn
@@ -137,7 +138,10 @@ class Risks:
         return np.rint(triangle(influence.T @ influence))
 
     def _gradients(self, known: Known, columns: int) -> Float64:
-        """Return the summed gradient of each standardised risk with respect to the coefficients, `[risks, columns]`."""
+        """Return the gradients of the summed predicted risks with respect to the coefficients, `[risks, columns]`.
+
+        They are read from `known`, the sums over all organisations. `columns` is the number of coefficients.
+        """
         cells = self.sets * len(self.compared.settings)
         return known["gradients"][: cells * columns].reshape(cells, columns)
 

@@ -19,7 +19,10 @@ from fabric_fl.analyses.stats.inference import Coefficients
 
 @dataclass(frozen=True)
 class LinearMeans:
-    """The standardised means of a converged linear regression. Columns that are not set keep their observed values."""
+    """Computes a linear regression's standardised means: the mean prediction if everyone had one value of a column.
+
+    All other columns keep their observed values.
+    """
 
     study: SharedRegression
     state: NewtonState

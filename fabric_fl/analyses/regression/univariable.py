@@ -82,7 +82,10 @@ class UnivariableModels:
         return sum(_triangle_size(block) + len(block) + 2 for block in self.blocks)
 
     def points(self, crude: UnivariableState) -> Iterator[tuple[tuple[int, ...], Float64 | None]]:
-        """Yield each univariable regression's predictor indices and current coefficients (None once converged)."""
+        """Yield each univariable regression's predictor indices, and the coefficients at which to compute its sums.
+
+        The coefficients are None for a regression that has converged. `crude` holds the progress of all these fits.
+        """
         for index, block in enumerate(self.blocks):
             indices = list(block)
             has_converged = 0 <= crude.step_length[index] <= TOLERANCE

@@ -21,7 +21,11 @@ from fl_chaincode.training.model_validations import CONCORDANCE_STEP, MIN_CASES,
 
 
 class PublishedValidation(TypedDict):
-    """The rounded validation result that is published on the ledger; see the contract's `Validation`."""
+    """A model's external validation result, rounded for publishing on the ledger as the chaincode's `Validation`.
+
+    `cases` counts the records with the outcome. `pairs` is the concordance, `said` the mean predicted risk, and `seen`
+    the observed risk, all as percentages.
+    """
 
     records: int
     cases: int
@@ -32,7 +36,7 @@ class PublishedValidation(TypedDict):
 
 @dataclass(frozen=True)
 class ValidationResult:
-    """The result of validating a model on an organisation's records.
+    """The discrimination and mean predicted risk of a model in an external validation on one organisation's records.
 
     Attributes:
         records: Number of records with an outcome and all values that the model needs.

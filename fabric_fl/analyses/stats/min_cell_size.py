@@ -39,7 +39,10 @@ def are_enough(some: npt.ArrayLike, many: npt.ArrayLike) -> Mask:
 
 
 def smallest_group(people: npt.NDArray[np.int64], members: npt.NDArray[np.int64], groups: int) -> int:
-    """Return how many people the smallest group has, given the number of each record's person and of its group."""
+    """Return the number of distinct people in the smallest group.
+
+    `people` and `members` give each record's person index and group index, and `groups` is the number of groups.
+    """
     return int(min(np.count_nonzero(np.bincount(people[members == group])) for group in range(groups)))
 
 
@@ -55,7 +58,7 @@ class PeopleCounter:
     Args:
         table: The organisation's records.
         least: The schema's minimum cell size.
-        chance: The organisation's keyed random function, for rounding counts.
+        chance: The organisation's secret pseudorandom function, which decides how each count is rounded.
     """
 
     def __init__(self, table: Table, least: int, chance: KeyedUniform) -> None:
@@ -99,12 +102,12 @@ class PeopleCounter:
 
 @dataclass(frozen=True)
 class GroupCounts:
-    """The combined counts of some groups, decoded.
+    """The sizes of groups of people over all organisations, and how many organisations have enough people in each.
 
     Attributes:
-        sizes: Number of people in each group, as a sum of counts rounded to base 3, `[groups]`.
-        some: Number of organisations with at least half of `least` people in the group.
-        many: Number of organisations with at least `least` people in the group.
+        sizes: Number of people in each group, summed from counts that were rounded to multiples of three, `[groups]`.
+        some: Number of organisations with at least half the minimum cell size in the group.
+        many: Number of organisations with at least the minimum cell size in the group.
     """
 
     sizes: npt.NDArray[np.int64]

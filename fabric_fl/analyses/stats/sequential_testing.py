@@ -26,7 +26,7 @@ _QUADRATURE_POINTS = 120
 
 @dataclass(frozen=True)
 class Look:
-    """One run of an analysis.
+    """An interim analysis ("look"): one run of an analysis that may be repeated as more patients arrive.
 
     Attributes:
         number: 1 for the first run.
@@ -39,7 +39,11 @@ class Look:
 
     @property
     def total(self) -> int:
-        """Return the number of repeated analyses over which the significance level is spread."""
+        """Return how many runs of the analysis share the overall 5% significance level.
+
+        That is the planned number, but at least the runs so far. Without a planned number, it is 1 in the first run,
+        and at least eight afterwards.
+        """
         return max(self.number, self.planned or (_DEFAULT_LOOKS if self.number > 1 else 1))
 
     @property
@@ -49,7 +53,7 @@ class Look:
 
     @property
     def sentence(self) -> str:
-        """Return a sentence that states the stricter significance level of a repeated analysis; "" if not repeated."""
+        """Return a sentence with this interim analysis's number and significance level; "" if it runs only once."""
         if self.total == 1:
             return ""
         return f"Analysis {self.number} of {self.total}: a difference counts only if p is below {self.limit:.2g}."

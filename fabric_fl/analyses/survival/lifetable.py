@@ -66,7 +66,8 @@ class LifeCurve:
         start: Where each step starts, in the unit of the time's column.
         end: Where each step ends, inclusive.
         at_risk: Number at risk at the start of each step.
-        ends: Numbers of records by how their time ended, `[step, (event, within, last)]`.
+        ends: Per step, the numbers of records with the event, censored within the step, and censored at the end of
+            their organisation's follow-up, `[steps, 3]`.
         survival: Survival probability after each step.
         low: Lower limit of the 95% confidence interval.
         high: Upper limit of the 95% confidence interval.

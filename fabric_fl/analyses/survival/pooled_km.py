@@ -29,7 +29,7 @@ from fabric_fl.data.values import Integers, missing_in
 
 
 class GroupedSurvival(MultiRoundStudy):
-    """A survival analysis that counts its groups first.
+    """The base class of survival analyses whose first round counts the people in each group, to merge small groups.
 
     Attributes:
         time: The column with the time until the event, or the end of observation.

@@ -136,7 +136,7 @@ class RiskSets:
 
 
 class KaplanMeier:
-    """The Kaplan-Meier curve of some records."""
+    """The Kaplan-Meier estimate for a set of records, with each record's influence on it for robust variances."""
 
     def __init__(self, observed: Observed) -> None:
         self._sets = RiskSets(observed)
@@ -154,7 +154,10 @@ class KaplanMeier:
         return self._influence((self._sets.moments <= time) * self.survival(time))
 
     def mean_share(self, time: int) -> tuple[float, Float64]:
-        """Return the area under the curve up to a time, divided by that time, and each record's influence on it."""
+        """Return the restricted mean survival time up to `time` as a fraction of it, and each record's influence.
+
+        The restricted mean is the area under the survival curve.
+        """
         areas = self._shares * np.diff(np.minimum(np.concatenate([[0], self._sets.moments, [time]]), time)) / time
         after = np.cumsum(areas[::-1])[::-1]
         return float(after[0]), self._influence(after[1:])

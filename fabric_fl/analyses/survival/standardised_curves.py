@@ -37,11 +37,11 @@ from fabric_fl.data.values import Mask
 
 
 def curve_sizes(times: int, settings: int, subgroups: int = 0, columns: int = 0) -> tuple[dict[str, int], ...]:
-    """Return the names and lengths of the arrays that are summed for standardised survival curves, as four dicts.
+    """Return the name and length of each array that is summed for standardised survival curves, as one dict per round.
 
-    Each dict is collected in a separate round: how long follow-up lasts; the counts of events and people at risk; the
-    curves; and the variances of Cox-adjusted curves, which is empty for unadjusted ones. Cox-adjusted curves need the
-    fitted model for the last two.
+    The four rounds sum how long follow-up lasts, the events and people at risk, the curves, and the variances of
+    Cox-adjusted curves. The last dict is empty for unadjusted curves. Cox-adjusted curves need the fitted model for the
+    last two rounds.
 
     Args:
         times: Number of candidate time points.
@@ -102,9 +102,10 @@ class StandardisedCurves:
         return totals.reshape(-1, len(self.timeline))[: self.compared.groups]
 
     def _risks(self, known: Known, steps: Steps) -> Float64:
-        """Return each group's cumulative risk at the end of each time step, `[groups, steps]`.
+        """Return each curve's cumulative risk at the end of each time step, `[curves, steps]`.
 
-        Each value is a weighted sum over organisations, not yet divided by the total weight.
+        There is one curve per compared level or value. Each risk is a weighted sum over organisations, not yet divided
+        by the total weight.
         """
         settings = len(self.compared.settings)
         risks = known["curves"][: settings * len(steps.ends)].reshape(settings, -1)
@@ -189,7 +190,7 @@ def _least_proportional(survival: Float64) -> int | None:
 
 
 class _Groups:
-    """The groups of some of an organisation's records.
+    """One organisation's records, or a subgroup of them, split into the groups whose survival curves are compared.
 
     Args:
         observed: Times of all the organisation's records.
@@ -201,7 +202,7 @@ class _Groups:
         masks: The records of each group.
         smallest: How many people the smallest group has at time 0.
         people: Number of people, rounded to a multiple of three.
-        weight: Weight of the organisation's curves.
+        weight: Weight of this organisation's curves in the average over organisations.
     """
 
     def __init__(self, observed: Observed, members: Integers, count: int, chosen: Mask) -> None:
@@ -244,13 +245,13 @@ class _Groups:
 
 
 class OwnCurves:
-    """One organisation's contribution to the standardised survival curves.
+    """Computes the sums that one organisation sends for standardised survival curves.
 
     Args:
-        mix: The specification of the curves.
+        mix: The groups, subgroups and candidate times of the curves.
         table: The organisation's records.
-        time: The name of the column with the time.
-        chance: The organisation's keyed random function, for rounding counts.
+        time: Name of the column with the follow-up time.
+        chance: The organisation's secret pseudorandom function, which decides how each count is rounded.
     """
 
     def __init__(self, mix: StandardisedCurves, table: Table, time: str, chance: KeyedUniform) -> None:
@@ -293,14 +294,17 @@ class OwnCurves:
         return {"weight": [self._all.weight, self._all.people], **curves, **self._subgroup_totals(known, steps.horizon)}
 
     def _is_changing(self, column: str) -> bool:
-        """Return whether a column differs between the periods of one patient."""
+        """Return whether any patient has different values of a column in their records for successive periods."""
         if self._table.schema.start is None:
             return False
         values, people = self._table.values[column], self._observed.people
         return bool((values != values[np.unique(people, return_index=True)[1]][people]).any())
 
     def _round_to_base_3(self, rows: Any, what: str) -> Float64:
-        """Randomly round each row of cumulative counts to multiples of three, for disclosure control."""
+        """Randomly round each row of cumulative counts to multiples of three, for disclosure control.
+
+        `what` names the counts. It is part of the label from which the rounding is derived.
+        """
         rounded = [round_curve(row, f"{what} {self._label} {at}", self._chance) for at, row in enumerate(rows)]
         return np.array(rounded, np.float64)
 
@@ -343,10 +347,11 @@ class OwnCurves:
         return np.asarray(np.rint(triangle(influence.T @ influence)))
 
     def _rounded(self, curves: Sequence[KaplanMeier | _CoxCurve], steps: Steps) -> Float64:
-        """Return the organisation's risks at the end of each time step, times its weight, `[curves, steps]`.
+        """Return each curve's cumulative risk at the end of each time step, weighted and rounded, `[curves, steps]`.
 
-        For disclosure control, the values are randomly rounded to multiples of three. Only those at the time
-        horizon, where the groups are compared, are rounded to the nearest integer.
+        The risks are multiplied by this organisation's weight in the average over organisations. For disclosure
+        control, they are then randomly rounded to multiples of three. Only those at the time horizon, where the groups
+        are compared, are rounded to the nearest integer.
         """
         risks = [self._all.weight * (1 - curve.survival(self._borders[list(steps.ends)])) for curve in curves]
         return np.where(
@@ -370,8 +375,9 @@ class OwnCurves:
     def _subgroup_totals(self, known: Known, horizon: int | None) -> dict[str, Any]:
         """Return this organisation's Kaplan-Meier risks by subgroup and exposure group at the time index `horizon`.
 
-        The risks are multiplied by the organisation's weight in the subgroup, and come with these weights and with
-        variance terms. The result is {} without subgroups or a horizon, or if a group has too few people.
+        Within a subgroup, the organisations' risks are averaged with weights. So each risk is multiplied by this
+        organisation's weight, and the result also holds the weights and variance terms. It is {} without subgroups or a
+        horizon, or if a group has too few people.
         """
         if not self._subgroups or horizon is None or not self._subgroup_reach()[0, horizon]:
             return {}
@@ -423,13 +429,13 @@ class OwnCurves:
 
 
 class _CoxCurve:
-    """The directly adjusted survival curve: the mean of some people's curves in a Cox model.
+    """A survival curve adjusted by a Cox model: the mean of the curves that the model predicts for a set of records.
 
     Args:
-        observed: All records.
+        observed: Follow-up times and events of all the organisation's records.
         chosen: Mask of the records from which the baseline hazard is estimated.
         x: Design matrix of all records.
-        as_if: Design matrix of the people whose curves are averaged.
+        as_if: Design matrix of the records whose curves are averaged, with the exposure set to the compared value.
         beta: The coefficients.
     """
 
@@ -469,6 +475,9 @@ class _CoxCurve:
         )
 
     def influence(self, time: int) -> Float64:
-        """Return each chosen record's influence on survival at a time, through the baseline hazard."""
+        """Return each record's influence function value for the mean survival at `time`, with coefficients held fixed.
+
+        The result covers only the records from which the baseline hazard is estimated.
+        """
         weights = (self._sets.moments <= time) / self._at_risk
         return float(self._derivatives(time).sum()) * self._sets.residuals(weights, self._hazards, self._risk)

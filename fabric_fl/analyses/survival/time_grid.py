@@ -28,12 +28,12 @@ _CONTRIBUTING = 0.9  # Curves end when organisations with less than this share o
 
 @dataclass(frozen=True)
 class Steps:
-    """The published times, as indices of the grid.
+    """The times at which survival curves are published, as indices into a `Timeline`'s candidate times.
 
     Attributes:
-        ends: The end of each step; none if there are no curves.
-        horizon: The step end at which risks are compared; None if too few people were observed long enough, or had the
-            event by then.
+        ends: The end of each time step of the curves; empty if there are no curves.
+        horizon: The time in `ends` at which risks are compared; None if too few people were observed long enough, or
+            had the event by then.
     """
 
     ends: tuple[int, ...] = ()
@@ -41,16 +41,16 @@ class Steps:
 
 
 class Timeline:
-    """The grid of times at which an analysis may publish its survival curves.
+    """The candidate follow-up times at which an analysis may publish its survival curves.
 
     Args:
-        terms: The task's data specification, whose plan may set the time horizon.
+        terms: The task's data specification. Its analysis plan may set the time at which risks are compared.
         column: The time until the event or the end of observation.
         organisations: Number of organisations that take part.
 
     Attributes:
-        times: The grid, from 0.
-        borders: The same times in units of the column's last decimal.
+        times: The candidate times, ascending from 0.
+        borders: The same times as the integers that the column stores, such as 15 for 1.5 with one decimal.
     """
 
     def __init__(self, terms: DataSpec, column: Number, organisations: int) -> None:
@@ -69,14 +69,15 @@ class Timeline:
         return len(self.times)
 
     def end(self, reach: Float64) -> int:
-        """Return the index of the last time at which enough organisations still follow every group; 0 if there is none.
+        """Return the index of the last candidate time that the survival curves may reach; 0 if there is none.
 
-        These organisations must have at least 90% of the initial total weight, and large enough groups.
+        The curves are weighted averages over organisations. Those that still follow every group at that time must have
+        at least 90% of the total weight, and large enough groups.
 
         Args:
-            reach: Three sums, for each candidate time, over the organisations whose follow-up lasts that long, `[3,
-                times]`: their weights in the averaged curves, how many have half the minimum cell size in every group,
-                and how many have the full size.
+            reach: Three sums for each candidate time, over the organisations whose follow-up lasts that long. They are
+                the organisations' weights, how many have half the minimum cell size in every group, and how many have
+                the full size. The shape is `[3, times]`.
         """
         weight, some, many = reach
         goes_on = (weight >= _CONTRIBUTING * weight[0]) & are_enough(some, many)

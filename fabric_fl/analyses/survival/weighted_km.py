@@ -38,7 +38,11 @@ VERSION = 4
 
 
 class WeightedCurves(GroupedSurvival):
-    """A survival analysis whose groups have the same mix of organisations."""
+    """Computes survival curves as weighted averages of the organisations' own Kaplan-Meier curves.
+
+    An organisation has the same weight in every group, so that differences between organisations do not confound the
+    comparison.
+    """
 
     options = LifeTable.options
     rounds = 4
@@ -85,7 +89,7 @@ class WeightedCurves(GroupedSurvival):
 
     @property
     def length(self) -> int:
-        """Return the length of the vector that carries earlier rounds' sums into each new round."""
+        """Return the length of the vector of earlier rounds' sums that each organisation copies into its update."""
         return self.stages.length
 
     @property
@@ -118,9 +122,10 @@ class WeightedCurves(GroupedSurvival):
         return StandardisedCurves(self.timeline, compared or ComparedColumn(), None, False, self.organisations)
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return an organisation's update with its counts or weighted curves for the round after the model `before`.
+        """Return an organisation's update for the round after the committed model `before`.
 
-        The update starts with a copy of the earlier rounds' sums over all organisations.
+        The update starts with a copy of the earlier rounds' sums over all organisations. Then come this organisation's
+        counts or, in the last round, its weighted Kaplan-Meier curves and log-rank sums.
         """
         known = self.known(before)
         return self.pack_update(

@@ -31,12 +31,12 @@ def analysis_in(task: Task) -> Analysis | None:
 
 
 def headline(task: Task, report: Report | None, context: Context | None = None) -> Headline | None:
-    """Return the result of an analysis in words; None while there is none.
+    """Return the `Headline` that states an analysis's result in words; None if there is no result or no analysis.
 
     Args:
         task: The task's record on the ledger.
         report: The task's results.
-        context: What other tasks add; see `related_tasks.py`.
+        context: Facts from related tasks, such as how many earlier analyses tested the same outcome.
     """
     analysis = analysis_in(task)
     if analysis is None or report is None or not (report.records or report.findings):
@@ -87,8 +87,9 @@ def _validator_headline(terms: DataSpec, outcome: Outcome) -> Headline:
 def _benefit_headline(terms: DataSpec, outcome: Outcome, benefit: Report) -> Headline:
     """Return the headline that compares a model's accuracy with always guessing the commonest outcome.
 
-    `benefit` holds the numbers of correct predictions on all organisations' held-out records. If it has none, the
-    headline is the validators' sentence from `outcome`.
+    `benefit` is the report of the final evaluation on all organisations' held-out records. If it counts no correct
+    predictions, or the commonest outcome is unknown, the headline repeats `outcome.sentence`, which states the quality
+    that the task's validators measured.
     """
     records, right, always = (benefit.facts[name] for name in ("records", "right_common", "right_guess"))
     usual = commonest_outcome(terms)

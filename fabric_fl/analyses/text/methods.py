@@ -10,7 +10,9 @@ from fl_chaincode.records import Head, Task
 
 
 def methods(task: Task, head: Head, report: Report) -> str:
-    """Return how an analysis was computed; "" if its kind does not say.
+    """Return a methods paragraph that says how an analysis was computed, for authors to quote.
+
+    The result is "" if there are no results, or the kind of analysis has no methods sentences.
 
     Args:
         task: The task's record on the ledger.

@@ -106,7 +106,7 @@ class PaperText:
 
 
 def variables(terms: DataSpec) -> Iterator[tuple[str, str]]:
-    """Yield each column's name with its range or levels."""
+    """Yield (name, range or levels as text) for each column, for the draft paper's table of variables."""
     for column in terms.schema.columns:
         yield column.name, _range_or_levels(column)
 

@@ -34,8 +34,8 @@ def context_of(ledger: FLLedger, task: Task, curves: Report | None = None) -> Co
 def look_of(ledger: FLLedger, task: Task) -> int:
     """Return which run of a repeated analysis a task is, counting from 1; 1 if the analysis is not repeated.
 
-    Each run is an interim analysis ("look"), and its number sets the significance level. This is the only part of a
-    result's `Context` that affects the first sentence of its headline.
+    Each run is an interim analysis ("look"), and its number sets the significance level. Nothing else from other tasks
+    affects the sentence that states the task's main result.
     """
     if task.series is None:
         return 1
@@ -54,7 +54,11 @@ def _brought(ledger: FLLedger, task: Task) -> dict[str, int]:
 
 
 def _asks_the_same(task: Task, own: Analysis, other: Task) -> bool:
-    """Return whether another question tests the same outcome, in people who may be the same."""
+    """Return whether the task `other` is a separate analysis that tests the same outcome as `task`.
+
+    It must share an organisation with `task`, and must not name a different patient population. `own` describes the
+    analysis of `task`.
+    """
     if other.id in (task.id, task.series, name_of(task)) or name_of(other) != other.id:
         return False
     analysis = analysis_in(other) if set(other.trainers) & set(task.trainers) else None

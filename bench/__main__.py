@@ -60,7 +60,7 @@ def main() -> None:
 
 
 def possible() -> list[str]:
-    """Return the benchmarks whose programs are installed, and print a line for each that is skipped."""
+    """Return the names of the benchmarks that can run here; report those that lack Flower or Fabric on stderr."""
     needed = {"flower": (masking.FLOWER in os.environ, f"{masking.FLOWER} names no Python with flwr")}
     for part in ("rounds on Fabric", "organisations on Fabric"):
         needed[part] = (growth.has_fabric(), "Fabric's peer is not on PATH or in FABRIC_BIN")
@@ -83,7 +83,7 @@ def rounds() -> list[Result]:
 
 
 def rounds_without_sha() -> list[Result]:
-    """Benchmark rounds of large models with the CPU's SHA instructions disabled, which slows hashing."""
+    """Benchmark training rounds of large models with the CPU's SHA-256 acceleration disabled, which slows hashing."""
     before = dict(os.environ)
     os.environ["OPENSSL_ia32cap"] = ":~0x20000000"  # noqa: SIM112 -- so OpenSSL spells it; all processes that start here read it
     measured = []
@@ -139,7 +139,10 @@ def scoring() -> list[Result]:
 
 
 def quality() -> list[Result]:
-    """Benchmark the AUC of boosted trees. The import is deferred, because the reference libraries load slowly."""
+    """Benchmark the AUC of fabric-fl's boosted trees against XGBoost's.
+
+    `bench.quality` is imported only here, because the libraries that it compares with load slowly.
+    """
     from bench.quality import measure
 
     return measure()

@@ -61,7 +61,11 @@ Average = Callable[[int, Weights, list[tuple[Weights, int]]], Weights]
 
 
 class Trials:
-    """One trial per seed, with its split of the images and initial weights. Networks are stacked, `[networks, …]`."""
+    """Repeats a small CNN's training on handwritten digits once per seed, to compare ways of aggregating updates.
+
+    Each seed has its own initial weights, and its own split of the images among three hospitals. All networks train at
+    once, stacked along a leading axis: `[networks, …]`.
+    """
 
     def __init__(self, seeds: int, normalisation: str, rate: float) -> None:
         x, self.y = (torch.from_numpy(array) for array in load_digits(return_X_y=True))
@@ -147,8 +151,8 @@ class Trials:
     def _forward_pass(self, weights: Any, statistics: Any, x: Any, *, learning: bool) -> Any:
         """Run several small convolutional networks at once, each on its own batch of images.
 
-        Return the logits, `[networks, images, 10]`, and batch normalisation's running mean and variance, which are
-        updated if `learning` is set.
+        Return the logits, `[networks, images, 10]`, and the running mean and variance of batch normalisation. With
+        `learning` (training mode), batch normalisation uses the batch's own statistics and updates the running ones.
         """
         kernel, bias, scale, shift, last, last_bias = weights
         features = torch.einsum("nipk,nck->nicp", x, kernel) + bias[:, None, :, None]
@@ -175,7 +179,10 @@ def by_flower(_number: int, _base: Weights, updates: list[tuple[Weights, int]]) 
 
 
 def with_last_bits(number: int, base: Weights, updates: list[tuple[Weights, int]]) -> Weights:
-    """Aggregate with Flower's FedAvg and add tiny noise, to show the effect of rounding errors on accuracy."""
+    """Aggregate with Flower's FedAvg, then add Gaussian noise of about the size of floating-point rounding errors.
+
+    This control shows how much the final accuracy varies from rounding alone.
+    """
     random = np.random.default_rng(number)
     return [
         (array + random.normal(0, LAST_BITS, array.shape)).astype(np.float32)
@@ -240,7 +247,7 @@ def main(seeds: int) -> None:
 
 
 def _interval(differences: Array) -> str:
-    """Return the mean difference with its 95% confidence interval, in percentage points."""
+    """Format the mean of paired differences in accuracy with its 95% t-interval, as in "+0.12 ± 0.30"."""
     count = len(differences)
     reach = student.ppf(0.975, count - 1) * differences.std(ddof=1) / count**0.5
     return f"{differences.mean():+.2f} ± {reach:.2f}"

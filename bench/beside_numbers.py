@@ -55,7 +55,7 @@ def of_regression(paper: Paper, report: Report) -> Numbers:
 
 
 def of_subgroups(report: Report) -> Numbers:
-    """Yield (name, values) for a regression's subgroup effects and interaction test, to compare them with R's."""
+    """Yield (name, values) pairs of fabric-fl's subgroup effects and interaction p-value, to be checked against R."""
     subgroups, rows = _require_findings(report).subgroups, (row for row in report.records if " where " in row["term"])
     assert subgroups is not None
     yield "interaction_p", subgroups.interaction_p
@@ -91,7 +91,11 @@ def of_table_1(paper: Paper, columns: Sequence[str]) -> Numbers:
 
 
 def times_of(report: Report) -> dict[str, Any] | None:
-    """Return the times and the number of people of a result's survival curves, which R needs to reproduce them."""
+    """Return what R needs to reproduce an analysis's survival curves; None if the analysis has none.
+
+    The dict has the curves' time points (`times`), the time at which groups are compared (`horizon`), and the number of
+    `people`.
+    """
     findings = _require_findings(report)
     if findings.curves is None or findings.comparison is None or findings.horizon is None:
         return None
@@ -100,7 +104,7 @@ def times_of(report: Report) -> dict[str, Any] | None:
 
 
 def _require_findings(report: Report) -> Findings:
-    """Return the structured findings of an analysis's report, and assert that it has them."""
+    """Return `report.findings`, an analysis's estimates and tests as structured data; assert that it is not None."""
     assert report.findings is not None, report.title
     return report.findings
 

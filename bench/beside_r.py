@@ -44,20 +44,23 @@ from fabric_fl.web.paper import Paper, paper_of
 
 @dataclass(frozen=True)
 class Case:
-    """A data set. Its columns are pandas expressions.
+    """A public data set and a regression on it, which fabric-fl and R both compute so that they can be compared.
+
+    `y`, `about`, `others`, `time`, `start` and `within` are pandas expressions over the data set's columns.
 
     Attributes:
-        name: The R package and the data set.
-        kind: The kind of regression.
+        name: The data set, as "R package::data set".
+        kind: The kind of regression, such as "logistic" or "cox".
         y: The outcome.
-        about: The yes-or-no column in question.
-        others: Numbers to adjust for.
-        time: The time until the outcome.
-        start: The start of each period.
-        patient: The patient, if one has several records.
-        site: The organisation; or the number of organisations to which patients are dealt in turn.
-        within: A yes-or-no column whose subgroups a second regression compares.
-        is_trial: Whether the column in question was randomised.
+        about: The yes-no exposure or treatment whose effect is estimated.
+        others: The numeric covariates to adjust for.
+        time: The follow-up time, if the regression has one.
+        start: The time at which each record's follow-up interval starts, for start-stop data.
+        patient: The column that identifies the patient, if patients have several records.
+        site: The column that assigns records to organisations, or the number of organisations among which patients are
+            divided in rotation.
+        within: A yes-no variable that defines subgroups, whose effects a second regression compares.
+        is_trial: Whether the treatment was randomised.
     """
 
     name: str
@@ -205,11 +208,10 @@ def in_r(frame: Any, file: Path, request: dict[str, Any]) -> dict[str, Any]:
 
 
 def side_by_side(ours: dict[str, Any], r: dict[str, Any]) -> Iterator[tuple[str, str, float, float, float]]:
-    """Compare each statistic that fabric-fl reports (`ours`) with the same statistic computed by R.
+    """Yield `(column, name, our value, R's value, difference)` for each statistic that fabric-fl reports (`ours`).
 
-    Yield tuples of the column of the comparison table under which it is counted, the statistic's name, fabric-fl's
-    value, R's value, and their absolute difference. Depending on the column, the difference is relative, or is that of
-    two p-values' z-scores.
+    `column` is the column of the printed comparison table that covers the statistic. The difference is never negative.
+    Depending on the column, it is relative to R's value or to another unit, or is that of two p-values' z-scores.
     """
     for name, values in ours.items():
         shown = np.ravel(np.array(values, object)).tolist()

@@ -58,15 +58,15 @@ _COLUMNS = """columns:
 
 @dataclass(frozen=True, eq=False)
 class Model:
-    """An analysis of simulated people.
+    """A statistical model to fit to simulated patients, with the true mean outcome from which they are simulated.
 
     Attributes:
-        kind: The kind of model.
-        target: The outcome.
-        options: The model's options.
-        mean: Returns the true mean outcome, given the linear predictor and the follow-up time in days.
-        about: The column that the question is about, which has the true effect. If it is "", the question is about all
-            columns, and `therapy` has the effect.
+        kind: The kind of analysis, such as "logistic".
+        target: Name of the outcome column.
+        options: The analysis's options, such as its predictor columns.
+        mean: Function that returns the true mean outcome, given the linear predictor and the follow-up time in days.
+        about: Name of the predictor under study, which has the simulated effect. If it is "", the analysis studies all
+            predictors, and the column `therapy` has the effect.
     """
 
     kind: str
@@ -77,17 +77,17 @@ class Model:
 
 
 def _simulated_risk(predictor: Floats, _time: float = 0.0) -> Floats:
-    """Return the true probability of the simulated yes-no outcome at a linear predictor (logistic model)."""
+    """Return the probability that simulated patients fall ill, given their linear predictor: expit(predictor - 1)."""
     return 1 / (1 + np.exp(1 - predictor))
 
 
 def _expected_visits(predictor: Floats, _time: float = 0.0) -> Floats:
-    """Return the true mean of the simulated count outcome at a linear predictor (log-linear model)."""
+    """Return the expected number of visits of simulated patients, given their linear predictor: 3 * exp(predictor)."""
     return 3 * np.exp(predictor)
 
 
 def _expected_weight(predictor: Floats, _time: float = 0.0) -> Floats:
-    """Return the true mean of the simulated body weight at a linear predictor (linear model)."""
+    """Return the expected body weight of simulated patients, given their linear predictor: 80 + 5 * predictor."""
     return 80 + 5 * predictor
 
 
@@ -97,7 +97,10 @@ def _death_probability(predictor: Floats, days: float) -> Floats:
 
 
 def _estimated_and_true_difference(model: Model, findings: Findings) -> tuple[Estimate | None, float]:
-    """Return the estimated difference between two groups (in the first subgroup, if any), and the true difference."""
+    """Return a simulated analysis's estimated difference in mean outcome between two groups, and the true difference.
+
+    If the analysis has subgroups, the first is used. The result is `(None, nan)` if it compares no groups.
+    """
     subgroups = findings.subgroups.comparisons if findings.subgroups else ()
     comparison = subgroups[0][1] if subgroups else findings.comparison
     if comparison is None:
@@ -112,7 +115,10 @@ def _estimated_and_true_difference(model: Model, findings: Findings) -> tuple[Es
 
 
 def _estimated_and_true_odds_ratio(_model: Model, findings: Findings) -> tuple[Estimate | None, float]:
-    """Return the estimated odds ratio of the first predictor's last level, and the simulation's true odds ratio."""
+    """Return a simulated analysis's estimated odds ratio and the true one.
+
+    The odds ratio is that of the first predictor or, if that is categorical, of its last category.
+    """
     return findings.columns[0].effects[-1].estimate, math.exp(EFFECT)
 
 
@@ -127,12 +133,12 @@ def _estimated_and_true_auc(_model: Model, findings: Findings) -> tuple[Estimate
 
 @dataclass(frozen=True)
 class QuestionKind:
-    """A kind of question.
+    """One kind of research question whose analysis is checked by simulation, such as comparing two groups.
 
     Attributes:
-        model: The analysis that answers the question.
-        interval: Returns the estimate whose interval is tested, and its true value.
-        predicts: Whether it asks how likely the outcome is for a new person.
+        model: The statistical model that answers the question.
+        interval: Function that returns the estimate whose confidence interval is checked, and the true value.
+        predicts: Whether the question asks for a prediction of a new person's outcome.
     """
 
     model: Model

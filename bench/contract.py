@@ -78,7 +78,11 @@ class TimedNetwork:
         return sum(int(Path(thread, "schedstat").read_text().split()[0]) for thread in threads) / 1e9
 
     def functions(self, times: int) -> Iterator[Result]:
-        """Call each writing contract function `times` times, and yield its rate and CPU cost relative to a no-op."""
+        """Benchmark each state-changing chaincode function with `times` calls, and yield the results.
+
+        Each function's throughput and CPU time are given relative to those of a no-op function. The no-op and one
+        read-only query are reported in absolute terms.
+        """
         people = tuple(self._contracts)
         self.call(people[0], "consortium:Init")
         for who in people:

@@ -39,7 +39,7 @@ def specification(task: str, trainers: Sequence[str], validators: Sequence[str],
 
 
 class Round:
-    """The transactions of one round of a task, without tensors: each digest is a hash of names."""
+    """Sends the chaincode transactions of one training round for a benchmark, with dummy digests and no real model."""
 
     def __init__(self, call: Call, task: str, number: int, base: str, participants: Sequence[str]) -> None:
         self.call, self.task, self.number, self.base = call, task, number, base

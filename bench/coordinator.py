@@ -49,7 +49,7 @@ REPEATS = 9
 
 
 def main() -> None:
-    """Generate a large ledger copy, and print the CPU time to render each page of the web interface over it."""
+    """Fill the web interface's local ledger database with synthetic rounds, and time the rendering of each page."""
     rounds, organisations = (int(argument) for argument in [*sys.argv[1:], "1000", "64"][:2])
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as folder:
         mirror = Mirror(Path(folder) / "copy.sqlite")
@@ -197,7 +197,10 @@ def calls_of_round(number: int, everybody: tuple[str, ...], *, last: bool) -> It
 
 
 def call(function: str, number: int, index: int, *records: Record) -> Call:
-    """Build a made-up ledger transaction of a contract function that writes these records."""
+    """Return a synthetic transaction of the chaincode function `function`, whose write set is `records`.
+
+    `number` is the round's number, and `index` the transaction's position in the round.
+    """
     writes: dict[str, bytes | None] = {record.key: record.encode() for record in records}
     moment = 1_700_000_000_000 + number * 60_000 + index * 100
     return Call(text(function, number, index), function, "Org1MSP", "user", ("Org1MSP",), moment, TASK, number, writes)

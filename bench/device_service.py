@@ -13,7 +13,10 @@ from fabric_fl.learning import TrainingTask, describe_mlp
 
 
 def main() -> None:
-    """Serve devices for the benchmark: run a round for each request on stdin, and print its time and peak memory."""
+    """Run the server of the cross-device benchmark: one training round for each line of JSON on stdin.
+
+    It first prints the port on which devices can connect, and then each round's duration, CPU time and peak memory.
+    """
     folder, widths, devices = Path(sys.argv[1]), json.loads(sys.argv[2]), int(sys.argv[3])
     described = describe_mlp(widths)
     task = TrainingTask(described.kind, described.architecture, described.loss, "sgd", "0.1", 1, 16, 10**6, id="bench")

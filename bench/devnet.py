@@ -71,7 +71,7 @@ def _devnet_metrics(costs: Mapping[int, Costs]) -> Iterator[Result]:
 
 
 def _contract_metric() -> Result:
-    """Compare a transaction's processor time with the contract inside devnet and in separate processes."""
+    """Return the CPU time of a transaction with the chaincode in devnet's process, relative to separate processes."""
     inside, processes = _transaction_ms(None), _transaction_ms(FL_CHAINCODE)
     note = f"{inside:.1f} ms / {processes:.1f} ms, with {_organisations_phrase(ORGANISATIONS)}"
     return Result("processor time of a transaction: contract in devnet / in processes", inside / processes, note=note)

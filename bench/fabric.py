@@ -22,7 +22,10 @@ BLOCK_MS = 500
 
 
 def measure() -> list[Result]:
-    """Benchmark rounds of a small model on Hyperledger Fabric, with immediate and with delayed blocks."""
+    """Benchmark training rounds of a small model on Hyperledger Fabric, with two batch timeouts of the orderer.
+
+    Blocks are either cut as soon as possible, or wait `BLOCK_MS` milliseconds for more transactions.
+    """
     size = SIZES[0]
     results = []
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary, Child("bench.reference") as reference:

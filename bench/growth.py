@@ -83,7 +83,13 @@ def on_fabric() -> list[Result]:
 
 
 class _Cost(NamedTuple):
-    """Seconds of a round: the processor time of one organisation's share of the network and of its participant."""
+    """The cost of one training round on Hyperledger Fabric, in seconds.
+
+    Attributes:
+        network: CPU time of Fabric's nodes and the chaincode, per organisation.
+        own: CPU time of one organisation's training process.
+        duration: The round's elapsed time.
+    """
 
     network: float
     own: float
@@ -127,7 +133,8 @@ def has_fabric() -> bool:
 def _measure_in_subprocess(what: str, records: int) -> tuple[float, float]:
     """Benchmark a generated table of `records` rows in a subprocess; return the CPU seconds and the peak memory in MB.
 
-    If `what` is "study", one round of a statistical analysis is timed; otherwise, reading the table is.
+    If `what` is "study", one round of a statistical analysis is timed, with the check against differencing attacks that
+    precedes it. Otherwise, reading the table is timed.
     """
     command = [sys.executable, "-m", "bench.growth", what, str(records)]
     usage = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
@@ -146,9 +153,9 @@ def write_table(file: Path, records: int) -> None:
 
 
 def round_of_analysis(table: Table) -> Callable[[], object]:
-    """Return a function without arguments that does one organisation's work for one round of a logistic regression.
+    """Return a function for the benchmark to time: one organisation's work in one round of a logistic regression.
 
-    It computes the sums over `table` that the organisation would send, so that the benchmark can time this.
+    The function takes no arguments, and computes the sums over `table` that the organisation would send.
     """
     study = study_class("logistic")("logistic", {"organisations": 3}, DataSpec(table.schema))
     return partial(study.at_home(table, keyed_uniform(b"bench")).totals, study.usable(table), None)

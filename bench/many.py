@@ -49,7 +49,7 @@ class CountingStore(BlobStore):
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
         """Add a file to the blob store, and count its bytes as fetched if it came from another organisation.
 
-        Such files are recognised by `durable` being False.
+        Only an organisation's own files are synced to disk (`durable`), so any other file counts as fetched.
         """
         self.fetched += 0 if durable else path.stat().st_size  # Only its own blobs are made durable.
         super().adopt(path, digest, durable=durable)
@@ -67,7 +67,10 @@ def measure(count: int = ORGANISATIONS) -> list[Result]:
 
 
 def round_of(count: int) -> list[Result]:
-    """Measure the CPU time, fetched bytes and memory of a round with `count` organisations on devnet."""
+    """Return one training round's CPU time per organisation, on a development network of `count` organisations.
+
+    The result's note also gives the bytes fetched and the memory used per organisation.
+    """
     with _organisations(count) as run:
         run("warm", min(count, DRAWN_VALIDATORS))
         taken = run("measured", min(count, DRAWN_VALIDATORS))

@@ -36,7 +36,7 @@ FLOWER = "FLOWER_PYTHON"
 
 
 class Client:
-    """One of five trainers, with a random update of `size` bytes."""
+    """A trainer in a secure aggregation group of five, with a random update of `size` bytes, for timing the masking."""
 
     def __init__(self, size: int) -> None:
         self.delta = Tensors.in_order([("k", np.random.default_rng(1).normal(0, 0.01, size // 4).astype(np.float32))])

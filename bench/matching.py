@@ -115,11 +115,12 @@ def fields() -> Iterator[list[tuple[pd.DataFrame, dict[str, str]]]]:
 
 
 def schema_from(records: pd.DataFrame, *, usual: bool) -> Schema:
-    """Return the schema that a task's creator would draft from a table.
+    """Return the schema that a user would draft from a table, with a plausible range for each numeric column.
 
     Args:
         records: The table.
-        usual: Whether the schema gives each number's `usual` range, the middle two thirds of its values.
+        usual: Whether numeric columns also get a typical range (the field `usual`): the middle two thirds of their
+            values.
     """
     for target in records.columns:
         try:
@@ -133,7 +134,12 @@ def schema_from(records: pd.DataFrame, *, usual: bool) -> Schema:
 
 
 def _with_range_filled_in(column: Mapping[str, Any], records: pd.DataFrame, *, usual: bool) -> dict[str, Any]:
-    """Fill in a drafted column's open range: the table's own range, widened by half on each side."""
+    """Complete a numeric column of a drafted schema as a user would; return other columns unchanged.
+
+    If the column has no bounds yet, they become the range of its values in `records`, widened by half on each side; the
+    lower bound is 0 if no value is negative. Decimals are limited to four. With `usual`, the middle two thirds of the
+    values are added as the column's typical range, where possible.
+    """
     answered = dict(column)
     if column["kind"] != "number":
         return answered

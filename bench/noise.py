@@ -87,7 +87,7 @@ def spec(epsilon: str | None) -> PrivacySpec | None:
 
 
 def auc(records: int, epsilon: str | None, draw: int, *, guessed: bool = False) -> float:
-    """Train a federated logistic regression on the loans with DP-SGD at `epsilon`, and return its held-out AUC."""
+    """Train a federated logistic regression with DP-SGD at `epsilon` on public credit data; return its held-out AUC."""
     x, y = loans()
     if guessed:
         random = np.random.default_rng((draw, 1))
@@ -109,7 +109,7 @@ def auc(records: int, epsilon: str | None, draw: int, *, guessed: bool = False) 
 
 
 def slowdown(trainer: Any, task: TrainingTask, model: ModelBlob, times: int) -> float:
-    """Return the ratio of the processor time of training with noise to that without."""
+    """Return the CPU time of local training with DP-SGD, divided by that of training without differential privacy."""
 
     def seconds(task: TrainingTask) -> float:
         trainer.train(task, model, 0)  # Exclude the one-time compilation.
@@ -122,7 +122,7 @@ def slowdown(trainer: Any, task: TrainingTask, model: ModelBlob, times: int) -> 
 
 
 def keras(*layers: Any) -> ModelDescription:
-    """Build a sequential Keras model for the loan data from these layers, and return its model description."""
+    """Return the description of a sequential Keras model with these layers, for the benchmark's public credit data."""
     tf = tensorflow()
     model = tf.keras.Sequential([tf.keras.layers.InputLayer((len(NUMBERS) + 1,)), *layers])
     return describe_keras_model(model, "binary_crossentropy")

@@ -23,14 +23,14 @@ _SETTLED = 1.0  # seconds for the server to copy a task's last transactions
 
 
 class Program:
-    """Read events from the ledger's first on, and keep a digest of their ids."""
+    """A simulated API client's tally of the events that it has read from the web interface: a count and a hash."""
 
     def __init__(self) -> None:
         self.count = 0
         self.digest = hashlib.sha256()
 
     def take(self, identifier: bytes) -> None:
-        """Count one event of the web interface's event stream, and add its ID to the hash of all IDs so far."""
+        """Count one event received from the web interface, and add its ID to the running hash of all event IDs."""
         self.count += 1
         self.digest.update(identifier)
 

@@ -43,7 +43,7 @@ class Patients:
 
 @dataclass(frozen=True)
 class Hospital:
-    """What one hospital has: patients to train on, and its private holdout."""
+    """One simulated hospital's patients, split into a training set and a held-out set."""
 
     train: Patients
     holdout: Patients

@@ -25,7 +25,15 @@ REACH = (2.0**-8, 2.0**-6, 2.0**-4, 2.0**-2, 1.0, 4.0)
 
 @dataclass(frozen=True)
 class Outcome:
-    """The final model with its loss and accuracy, the largest change of a weight, and the share that was clipped."""
+    """The result of one training run in the benchmark of quantisation.
+
+    Attributes:
+        weights: The final model's weights, as a flat vector.
+        loss: The final model's loss on the test set.
+        accuracy: The final model's accuracy on the test set.
+        largest: The largest absolute value in any update, before quantisation.
+        clipped: The fraction of all update values that exceeded the quantisation bound.
+    """
 
     weights: np.ndarray
     loss: float

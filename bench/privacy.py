@@ -63,9 +63,10 @@ def masked(x: Array, y: Array, number: int) -> Tensors:
 
 
 def likeness_to_sum(sizes: Sequence[int], x: Array, y: Array) -> float:
-    """Measure how much a sum of updates reveals about the largest member's update, as their cosine similarity.
+    """Return the cosine similarity between the largest member's update and the weighted sum of all members' updates.
 
-    `sizes` are the members' numbers of records, largest first. The result is the median over ten random splits.
+    It shows how much the sum reveals about that update. `sizes` are the members' numbers of records, largest first. The
+    result is the median over ten random splits of the records.
     """
     cosines = []
     for seed in range(10):

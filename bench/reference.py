@@ -22,7 +22,10 @@ from fabric_fl.learning.tff.runtime import libraries, tensorflow
 
 
 class Reference:
-    """Run rounds of `build_weighted_fed_avg`, with one process for each size of model."""
+    """Times FedAvg rounds in plain TensorFlow Federated (TFF), as the baseline of the round benchmarks.
+
+    It keeps one TFF learning process, from `build_weighted_fed_avg`, for each model size.
+    """
 
     def __init__(self) -> None:
         self._processes: dict[str, Any] = {}

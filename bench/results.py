@@ -50,11 +50,11 @@ _SHOWN = (  # the rows of the page
 
 @dataclass(frozen=True)
 class Result:
-    """One measured value.
+    """One value that a benchmark measured, with the target that it should meet.
 
     Attributes:
-        target: The upper limit; None if the value is only for information.
-        holds: Whether the value is at most the target; None without one.
+        target: The largest acceptable value; None if the value is only for information.
+        holds: Whether the value is at most the target; None if there is no target.
         unit: The value's unit; empty for a ratio.
     """
 

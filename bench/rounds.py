@@ -52,7 +52,7 @@ class Timing:
 
 
 class Organisations:
-    """The running network and its training processes."""
+    """A running benchmark network with one training process per organisation, on which tasks can be run and timed."""
 
     def __init__(self, ledger: FLLedger, store: BlobStore, children: Sequence[Child]) -> None:
         self.ledger = ledger
@@ -76,9 +76,9 @@ class Organisations:
     ) -> Timing:
         """Run a training task on the benchmark network, and return the durations of its rounds and their phases.
 
-        With `masked`, the task uses secure aggregation. With `in_two_steps`, each trainer sends a commitment and then
-        reveals its update's digest. By default it publishes the digest in one transaction, and withholds the file until
-        the round accepts no more updates (`sending: sealed`).
+        By default, a trainer publishes its update's digest in one transaction, and releases the file only once the
+        round accepts no more updates (`sending: sealed`). `in_two_steps` uses commit-reveal instead, which takes two
+        transactions. `masked` uses secure aggregation.
 
         Raises:
             RuntimeError: The organisations did not end with the same model.
@@ -174,7 +174,10 @@ def timing(organisations: Sequence[Steps], rounds: int) -> Timing:
 
 
 def _time_step_reached(organisations: Sequence[Steps], step: str, count: int, number: int) -> float | None:
-    """Return the time by which `count` organisations had reached `step` of round `number`; None if too few did."""
+    """Return when the `count`-th organisation reached a step of round `number`; None if fewer organisations did.
+
+    `organisations` has each organisation's log of (step, round, time). `step` is a name in it, such as "committed".
+    """
     moments = []
     for steps in organisations:
         own = [moment for name, of, moment in steps if name == step and of == number]

@@ -43,7 +43,12 @@ Rows = list[list[Any]]
 
 @dataclass(frozen=True)
 class Way:
-    """One way to save a table, and what its owner would answer."""
+    """A file format and locale in which a test table is saved, to check that fabric-fl reads it back correctly.
+
+    Attributes:
+        save: Function that writes the table's rows to a path.
+        answers: The reading options with which a user would resolve this format's ambiguities, if fabric-fl asks.
+    """
 
     save: Callable[[Rows, Path], None]
     answers: dict[str, Any] = field(default_factory=dict)
@@ -170,7 +175,7 @@ def schema_for(frame: pd.DataFrame) -> Schema:
 
 
 def is_right(records: list[dict[str, Any]], frame: pd.DataFrame, schema: Schema) -> bool:
-    """Return whether the records have the values of the DataFrame, up to the schema's rounding."""
+    """Return whether `records`, read back from a saved file, equal the original `frame` up to the schema's rounding."""
     frame = frame.assign(
         followed=[(last - first).days for first, last in zip(frame["enrolled"], frame["last seen"], strict=True)]
     )

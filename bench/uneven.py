@@ -57,7 +57,10 @@ SPLITS: dict[str, Callable[[Array, np.random.Generator], list[Examples]]] = {
 
 
 def accuracies(network: fl.LocalNetwork, name: str, images: Array, shares: list[Examples], seed: int) -> list[float]:
-    """Train on one split of the digits with each setting, such as FedProx or SCAFFOLD, and return the accuracies."""
+    """Return the held-out accuracy of each federated algorithm in `SETTINGS`, such as FedProx, on handwritten digits.
+
+    `shares` has each organisation's image indices and labels.
+    """
     data, held_out = {}, {}
     for organisation, (rows, labels) in zip(NAMES, shares, strict=True):
         cut = len(rows) // 4

@@ -16,16 +16,16 @@ TRAINING = {"optimizer": "sgd", "learning_rate": "0.05", "epochs": 1, "batch_siz
 
 @dataclass(frozen=True)
 class Size:
-    """A size of the model.
+    """One model size in the round benchmarks, with the settings for timing it against TensorFlow Federated (TFF).
 
     Attributes:
-        label: Megabytes of weights, roughly.
+        label: The approximate size of the weights, such as "1 MB".
         width: Units in each of the two hidden layers.
-        target: The upper limit of a round's duration, as a multiple of a round of TFF in memory.
+        target: The longest acceptable duration of a round, as a multiple of that of an in-memory TFF round.
         rounds: Number of rounds to measure. As many TFF rounds run before and after, to even out the machine's other
             load.
-        scored: Whether rounds with scoring are measured, too.
-        large: Whether rounds without SHA instructions are measured, too.
+        scored: Whether rounds in which validators score the updates are also timed.
+        large: Whether rounds are also timed with the CPU's SHA-256 acceleration disabled.
     """
 
     label: str

@@ -112,9 +112,9 @@ class Patients:
         return frame.assign(ill=np.where(self._random.random(count) < risk, "yes", "no")), risk
 
     def gain(self, task: TrainingTask, common: ModelBlob, local_models: Sequence[ModelBlob | Ridge]) -> float:
-        """Return the true advantage of the federated model over the locally trained ones, averaged over organisations.
+        """Return how much lower the federated model's true error is than the local models', averaged over the sites.
 
-        It is the decrease in mean squared error between predicted and true probabilities, on newly simulated patients.
+        The error is the mean squared difference between predicted and true probabilities, on newly simulated patients.
         """
         gains = []
         for site, own in enumerate(local_models):
@@ -185,7 +185,10 @@ def simulated(case: Case, seed: int) -> tuple[Differences, float, list[str]]:
 
 
 def covers(sums: Differences, gain: float) -> bool:
-    """Return whether the confidence interval of the mean difference covers the true gain."""
+    """Return whether the confidence interval for the federated model's advantage over local models covers `gain`.
+
+    `gain` is the true advantage, and `sums` has the totals over held-out records from which it is estimated.
+    """
     low, high = (end / sums.people for end in sums.interval)
     return low <= gain <= high
 
@@ -215,7 +218,11 @@ def in_process(tasks: int = 100) -> None:
 
 
 def on_a_network(seeds: int = 1) -> None:
-    """Run simulated tasks on devnet, and print the estimated and true gain of the common model over local models."""
+    """Train on simulated patients on a development network, and print how much the federated model beats local models.
+
+    Each row has the conclusion that members are shown, the true improvement, and whether the confidence interval of the
+    estimate covers it.
+    """
     print("| on a network | what everybody reads | the truth |\n|---|---|---|")
     for sites in dict.fromkeys(case.sites for case in CASES):
         with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
@@ -234,10 +241,11 @@ def on_a_network(seeds: int = 1) -> None:
 
 
 def run(case: Case, seed: int, name: str, profiles: list[Path], folder: Path) -> tuple[str, Differences, float]:
-    """Train on a running network, and estimate how much the federated model beats each organisation's local model.
+    """Train on a running network, and estimate how much the federated model beats the organisations' local models.
 
-    Return three things: the conclusion that members are shown, as a sentence; the sums over all held-out records of the
-    difference in squared error, on which it rests; and the true improvement, which the simulation knows.
+    Returns:
+        The conclusion that members are shown, as a sentence; the totals from which it is estimated, which compare the
+        models' squared errors on all held-out records; and the true improvement, which the simulation knows.
     """
     patients = Patients(case, seed)
     (folder / "schema.yaml").write_text(case.schema)

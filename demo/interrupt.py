@@ -18,7 +18,10 @@ def listen() -> None:
 
 
 def check() -> None:
-    """Raise KeyboardInterrupt if a signal has arrived, even if a library swallowed the first exception."""
+    """Raise KeyboardInterrupt if the demo has received SIGINT or SIGTERM.
+
+    The signal handler raises it too, but a library may have swallowed that exception.
+    """
     if _received:
         raise KeyboardInterrupt
 

@@ -18,13 +18,13 @@ from hlf.gateway import connect
 
 @dataclass(frozen=True)
 class DemoRun:
-    """The results of one run of the demo.
+    """The results of one run of the demo, in which four clinics train a model of birth weight.
 
     Attributes:
-        outcomes: Each clinic's error with the common model and with its own.
-        answer: What the common model predicts, for a picture.
-        facts: The facts about the task that `ledger_facts` has read from the ledger.
-        replay: How many `rounds` the audit recomputed, and whether all were `identical`.
+        outcomes: Each clinic's error with the federated model and with its own.
+        answer: The data for the demo's plot: the observed births and the federated model's predictions.
+        facts: The task's rounds, scores, payments and record counts, as read from the ledger.
+        replay: The audit's result: how many `rounds` it recomputed, and whether all were `identical` to the ledger's.
     """
 
     engine: str

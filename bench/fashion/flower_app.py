@@ -30,7 +30,10 @@ clients = ClientApp()
 
 @cache
 def _actor() -> tuple[Any, list[Examples], list[Examples]]:
-    """Return this Ray worker's cached Keras model, and each organisation's training images and held-out images."""
+    """Return the Keras model, all organisations' training images and their held-out images, for a Flower client.
+
+    They are loaded once in each worker process of Flower's simulation.
+    """
     run = Run.from_environment()
     training, held_out = run.examples()
     return keras_training.compiled(run.seed), list(training.values()), list(held_out.values())

@@ -75,10 +75,10 @@ def measure(run: Run, flower_python: str | None, checkout: Path | None) -> dict[
 
 
 def _follow(answers: IO[str]) -> dict[str, Any]:
-    """Measure the time and peak memory of a benchmark's child process until it has finished training.
+    """Wait until a benchmark's child process has finished training; return its time, peak memory and own results.
 
-    `answers` is the process's stdout, to which it then writes two lines of JSON with its results. Return one dict with
-    the measurements and those results.
+    `answers` is the child's stdout. The measurement ends as soon as the child writes to it, and the two lines of JSON
+    that it writes are merged into the returned dict.
     """
     began, own, busy, memory = time.monotonic(), _processor_seconds(), _busy_seconds(), 0
     while not select.select([answers], [], [], _SAMPLE_S)[0]:

@@ -23,7 +23,10 @@ _TIME_TARGETS = {"steps": 1.15, "tff": 0.4, "flower": 0.7}
 
 
 def compared(saved: Saved) -> dict[str, tuple[Run, Mapping[str, Any]]]:
-    """Return the saved runs that compare frameworks, by name: only those of the first seed, and fabric-fl's first."""
+    """Return the settings and saved results of each run in the comparison of frameworks, by the run's name.
+
+    Only runs with the first seed are included, and those of fabric-fl come first.
+    """
     runs = [run for run in COMPARISON if run.seed == SEEDS[0] and run.key in saved]
     return {run.name: (run, saved[run.key]) for run in sorted(runs, key=lambda run: "fabric-fl" not in run.label)}
 

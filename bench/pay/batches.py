@@ -42,13 +42,17 @@ class Setting(NamedTuple):
 
 
 class View(NamedTuple):
-    """The weight changes, each `[run, weight]`, from which the first organisation can forge its update.
+    """The information from which a simulated cheat, the first organisation, can forge its update in a round.
+
+    Each array has the axes `[run, weight]`, where a run is one of the simulations that train at once.
 
     Attributes:
-        own: Its honest update.
+        number: The round's number.
+        model: The global model's weights at the start of the round.
+        own: The cheat's honest update.
         noise: Gaussian noise with the median L2 norm of the honest updates.
-        last: The model's last change; zeros in the first round.
-        theirs: Another organisation's last update; zeros in the first round.
+        last: The global model's change in the previous round; zeros in the first round.
+        theirs: Another organisation's update in the previous round; zeros in the first round.
     """
 
     number: int
@@ -61,18 +65,18 @@ class View(NamedTuple):
 
 @dataclass(frozen=True)
 class Case:
-    """The organisations of a simulation, and how they behave.
+    """A scenario of the payment simulations: how the organisations' data differ, and whether any of them cheat.
 
     Attributes:
         sizes: The organisations' relative numbers of records.
-        is_trained: Whether the first model was trained on other records.
-        skew: What differs between organisations: `labels` or `features`.
+        is_trained: Whether the initial model is pre-trained on other records.
+        skew: Which distribution differs between organisations: "labels" or "features"; "" for neither.
         is_shuffled: Whether the first organisation's labels are shuffled, also in its held-out records.
         wrong: The share of wrong labels in each organisation's training data.
-        send: What the first organisation sends, if not its honest update.
-        lie: Changes scores, `[..., scorer, update]`, in place.
-        group: How many organisations mask together.
-        selected: How many train in each round, if not all.
+        send: Function that forges the first organisation's update; None if it trains honestly.
+        lie: Function that falsifies the validators' scores, `[..., validator, update]`, in place.
+        group: The size of each secure aggregation group; 1 means that there is no secure aggregation.
+        selected: How many organisations train in each round; None if all do.
     """
 
     sizes: tuple[int, ...] = (1, 1, 1, 1)
@@ -87,12 +91,14 @@ class Case:
 
 
 class Scored(NamedTuple):
-    """The scores of all runs and rounds.
+    """The validators' scores of all updates, in every round of several simulated training runs.
 
     Attributes:
-        units: Which organisations or groups were scored, `[run, round, update]`.
-        scores: By rule, in millionths: `[run, round, helped or new, scorer, update]`.
-        records: How many held-out records each scorer has, `[run, scorer]`.
+        units: The index of the organisation that sent each update, or of the first member of its secure aggregation
+            group, `[run, round, update]`.
+        scores: For each scoring rule, an array `[run, round, kind of score, validator, update]` in millionths of the
+            loss. The two kinds are how much the update lowered the loss, and how much its novel component did.
+        records: The number of each validator's held-out records, `[run, validator]`.
     """
 
     units: np.ndarray
@@ -101,11 +107,12 @@ class Scored(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """The payments and contributions that a rule derives from the scores; 1 is average.
+    """The payments and contributions in several simulated training runs, under one scoring rule; 1 is average.
 
     Attributes:
-        pay: The payment, relative to an equal share of the rounds in which it trained, `[run, organisation]`.
-        grades: The contributions that the ledger records, `[run, round, update]`.
+        pay: Each organisation's payment, divided by what it would get if each round's trainers were paid equally,
+            `[run, organisation]`.
+        grades: The cumulative contribution that the ledger records for each update's sender, `[run, round, update]`.
     """
 
     pay: np.ndarray
@@ -214,9 +221,9 @@ def score_round(
 ) -> list[list[Measured | None]]:
     """Score one simulated round's updates (`rows`) on each validator's held-out data.
 
-    The result's axes are `[rule, validator, score, update]`, for the scoring rules named `standing` and `merit`. The
-    first score is how much an update lowers the loss. The second is the same for only the component of the update that
-    the previous round's updates (`known`) do not explain.
+    The result's axes are `[scoring rule, validator, kind of score, update]`. The rules are `standing` and `merit`. The
+    two kinds of score are how much an update lowers the loss, and how much its novel component does. That component is
+    what remains after projecting out the previous round's updates (`known`) and, under `merit`, the model's weights.
     """
     updates = Updates([(0, np.rint(np.concatenate([rows, known]) * -(2.0**F)))])
     base = ModelBlob(Tensors.in_order([("weights", weights)]))

@@ -29,11 +29,12 @@ RULES: Mapping[str, Mapping[str, str | int]] = {
 
 @dataclass(frozen=True)
 class Attacked:
-    """The outcome of a task in which two of eight organisations attacked.
+    """The outcome of a simulated task on handwritten digits, in which two of eight members ran a poisoning attack.
 
     Attributes:
-        accuracy: The last model's accuracy on held-out digits.
-        success: The share of digits d classified as 9 - d (label flip), or of triggered ones as 0 (backdoor).
+        accuracy: The final model's accuracy on held-out digits.
+        success: The attack's success rate. For label flipping, it is the share of digits d classified as 9 - d. For the
+            backdoor, it is the share of images with the trigger that are classified as 0.
         pay: The attackers' mean payment.
         least: The smallest payment of an honest organisation.
     """

@@ -54,7 +54,11 @@ def shapley_values(worths: np.ndarray) -> np.ndarray:
 
 @dataclass(frozen=True)
 class Federation:
-    """FedAvg with a task's default norm bound and limit on a member's weight, in all coalitions at once."""
+    """Simulates FedAvg for every subset (coalition) of the members at once, as exact Shapley values require.
+
+    As in a fabric-fl task with default settings, each update's norm is clipped, and a member's weight in the average
+    is capped at a multiple of the median weight.
+    """
 
     network: Network
     training: Sequence[Examples]

@@ -123,7 +123,10 @@ def skewed_by_class(classes: np.ndarray, order: np.ndarray, count: int, random: 
 
 
 def skewed_equally(classes: np.ndarray, count: int, random: np.random.Generator) -> list[list[int]]:
-    """Divide records into equal parts: organisations pick in turn, each with a mix of classes from Dirichlet(0.5)."""
+    """Split records into `count` non-IID parts of equal size, and return each part's record indices.
+
+    Each part's class proportions are drawn from Dirichlet(0.5). The parts take turns to pick one remaining record each.
+    """
     mixes = random.dirichlet([0.5] * (classes.max() + 1), count) + 1e-9
     wishes = [iter(np.argsort(random.exponential(size=len(classes)) / mix[classes]).tolist()) for mix in mixes]
     parts: list[list[int]] = [[] for _ in range(count)]

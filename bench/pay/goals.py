@@ -45,7 +45,10 @@ Measure = Callable[[Play], float]
 
 
 class Goal(NamedTuple):
-    """A row of the table: a measurement with its upper bound, or its lower bound if `is_least`."""
+    """A fairness requirement for payments, such as low pay for free riders: a measurement and the bound it must meet.
+
+    `bound` is a maximum, or a minimum if `is_least` is set.
+    """
 
     name: str
     measure: Measure
@@ -65,7 +68,11 @@ class Goal(NamedTuple):
 
 
 def measure(setting: Setting, seed: int, runs: int = RUNS) -> dict[tuple[str, str], float]:
-    """Simulate one data set and training setting; return each fairness goal's value under each scoring rule."""
+    """Simulate training with one data set and hyperparameters, and measure how fairly each scoring rule pays.
+
+    The result has a value for each (goal, scoring rule). A goal is a fairness requirement in `GOALS`, such as low pay
+    for free riders.
+    """
 
     @cache
     def scored(case: Case) -> Scored:
@@ -87,9 +94,9 @@ def _lowest_payment_metric(*cases: Case, spared: int = 0) -> Measure:
 
 
 def _mean_payment_metric(*cases: Case, members: int = 1) -> Measure:
-    """Return a function that measures the mean payment of the first `members` members, such as the cheating ones.
+    """Return a metric function: the mean payment of the first `members` members, who are typically the cheats.
 
-    The function simulates each scenario in `cases`, takes that mean in each, and returns the highest of the means.
+    The function simulates each scenario in `cases`, and returns the highest of the scenarios' mean payments.
     """
     return lambda play: max(float(play(case).pay[:, :members].mean()) for case in cases)
 
@@ -114,9 +121,9 @@ def _share_of_falling_runs(play: Play) -> float:
 
 
 def _largest_deviation_from_average(play: Play) -> float:
-    """Measure how far the members' mean rating in any round is from 1, the average, when all members are alike.
+    """Return the largest distance from 1 of the members' mean contribution in any round, if all have equal IID data.
 
-    Return the largest such deviation over all simulated runs and rounds.
+    A contribution of 1 is meant to be average, so the result should be near 0. `play` simulates a scenario many times.
     """
     return max(float(abs(play(case).grades.mean(-1) - 1).max()) for case in _EQUAL)
 
@@ -132,7 +139,10 @@ def _befriend(scores: np.ndarray) -> None:
 
 
 def _copy_last_change(view: View, noise: float = 0.3) -> np.ndarray:
-    """Forge a free rider's update: the model's last change, plus optional noise."""
+    """Forge a free rider's update: the previous round's change of the global model, plus Gaussian noise.
+
+    `noise` is the noise's L2 norm, relative to the median norm of the honest updates.
+    """
     return view.last + noise * view.noise
 
 

@@ -17,12 +17,12 @@ BATCH = 16
 
 
 class Stack(NamedTuple):
-    """Examples of every run and organisation, padded with zeros.
+    """The data of every organisation in several simulated training runs, zero-padded into arrays of one shape.
 
     Attributes:
-        x: `[run, organisation, example, feature]`.
-        y: `[run, organisation, example, output]`.
-        sizes: How many examples are real, `[run, organisation]`.
+        x: The features, `[run, organisation, example, feature]`.
+        y: The targets, `[run, organisation, example, output]`.
+        sizes: The number of examples before padding, `[run, organisation]`.
     """
 
     x: np.ndarray
@@ -43,7 +43,10 @@ class Stack(NamedTuple):
 
 
 class Network:
-    """A linear model, or one with a hidden layer of ReLU or tanh. Weights are flat, with any axes before them."""
+    """A linear model, or a neural network with one ReLU or tanh hidden layer, in numpy.
+
+    Its methods take the weights as a flat vector. Leading axes are batch axes, so many models can be computed at once.
+    """
 
     def __init__(self, dataset: Dataset, hidden: int, *, is_tanh: bool = False) -> None:
         self._kind, self._is_tanh = dataset.kind, is_tanh

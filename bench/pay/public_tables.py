@@ -15,11 +15,13 @@ RECORDS = 1000
 
 
 class Table(NamedTuple):
-    """A table of an R package.
+    """A public data set from an R package, and how to use it as a learning problem.
 
     Attributes:
-        site: The column that divides the records among real sites, or else into natural groups.
-        kept: The features; all other columns if this is empty.
+        site: The column that says which real site a record comes from, or else divides records into natural groups.
+        is_logged: Whether a numeric target is replaced by its logarithm.
+        dropped: Columns to ignore.
+        kept: The columns to use as features; if this is empty, all other columns are used.
     """
 
     package: str

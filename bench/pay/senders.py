@@ -19,7 +19,7 @@ from fabric_fl.aggregation import Tensors
 
 
 def boosted(times: float) -> Send:
-    """Return an attacker's function that trains and then sends its update multiplied by `times`."""
+    """Return a scaling attack: a function that trains normally, and returns its update multiplied by `times`."""
 
     def send(view: View) -> Tensors:
         return _as_tensors(view, times * view.train().flat())

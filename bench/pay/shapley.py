@@ -25,7 +25,13 @@ MERIT, STANDING, SHAPLEY, AGAIN = "`merit`", "`standing`", "exact Shapley", "exa
 
 
 class Case(NamedTuple):
-    """How the records are divided, what the first member sends, and whether the first model is already trained."""
+    """A scenario for comparing payments with Shapley values.
+
+    Attributes:
+        division: How the records are divided among the members, such as "same" (IID) or "skewed".
+        send: Function that forges the first member's update; None if that member trains honestly.
+        is_trained: Whether the initial model is pre-trained.
+    """
 
     name: str
     division: str = "same"
@@ -52,7 +58,15 @@ FURTHER = (
 
 
 class Simulated(NamedTuple):
-    """One task, and the Shapley values of its members; `again` has them with another seed, in the compared cases."""
+    """A simulated training task with its members' exact Shapley values.
+
+    Attributes:
+        division: The members' training and held-out records.
+        trained: The models that were trained, by all members together and by each subset of them.
+        values: Each member's Shapley value.
+        again: The Shapley values from a second training with other random numbers, which show how much they vary by
+            chance; None unless the scenario is in `COMPARED`.
+    """
 
     network: Network
     division: Division
@@ -63,7 +77,13 @@ class Simulated(NamedTuple):
 
 @dataclass(frozen=True)
 class Paid:
-    """What each rule paid in one task, as shares of the reward budget, and what the product reported."""
+    """The payments of one simulated task, under each of the payment rules that are compared.
+
+    Attributes:
+        case: The name of the simulated scenario.
+        shares: For each rule's name, the members' shares of the reward budget.
+        findings: fabric-fl's warnings about the task, such as that a member's updates were copied.
+    """
 
     table: Table
     case: str
@@ -72,10 +92,9 @@ class Paid:
 
 
 def simulate(table: Table, case: Case, index: int, rounds: int = ROUNDS) -> Simulated:
-    """Simulate a training task with every subset of its members, to compute the members' exact Shapley values.
+    """Simulate a training task once for every subset of its members, and return it with their exact Shapley values.
 
-    Return a `Simulated` with the network, the members' data, the trained models and the Shapley values. `index`, from 0
-    to 15, selects the configuration: 3 to 6 members, 0 or 16 hidden units, and 1 or 3 epochs.
+    `index`, from 0 to 15, selects the configuration: 3 to 6 members, 0 or 16 hidden units, and 1 or 3 epochs.
     """
     count, hidden, epochs = 3 + index % 4, 16 * (index // 4 % 2), (1, 3)[(index + index // 4 + index // 8) % 2]
     random = np.random.default_rng([SEED, index, zlib.crc32(f"{table.name} {case.name}".encode())])
@@ -98,9 +117,9 @@ def simulate(table: Table, case: Case, index: int, rounds: int = ROUNDS) -> Simu
 def scores_of(simulated: Simulated) -> np.ndarray:
     """Score every round's updates in a simulated task as fabric-fl's validators do, in millionths of the loss.
 
-    The axes are `[rule, round, score, validator, update]`, for the scoring rules named `standing` and `merit`. The
-    first score is how much an update lowers the loss. The second is the same for only the component of the update that
-    the previous round's updates do not explain.
+    The axes are `[scoring rule, round, kind of score, validator, update]`. The rules are `standing` and `merit`. The
+    two kinds of score are how much an update lowers the loss, and how much its novel component does. That component is
+    what remains after projecting out the previous round's updates and, under `merit`, the model's weights.
     """
     models, updates = simulated.trained.models, simulated.trained.updates
     known = [updates[0, :0], *updates[:-1]]
@@ -135,10 +154,10 @@ def pay(table: Table, case: Case, simulated: Simulated) -> Paid:
 
 
 def measure(place: int) -> list[Paid]:
-    """Simulate eight tasks per scenario on the data set `TABLES[place]`, and return each task's payments.
+    """Simulate training tasks on the data set `TABLES[place]`; return what each payment rule pays the members in each.
 
-    A scenario says how the records are divided among the members, and whether one of them cheats. Each task's payments
-    are computed under all the payment rules that are compared.
+    There are eight tasks per scenario. A scenario says how the records are divided among the members, and whether one
+    of them cheats.
     """
     table = TABLES[place]
     return [
@@ -189,7 +208,7 @@ def tables(tasks: Sequence[Paid]) -> Iterator[str]:
 
 
 def misplaced(shares: np.ndarray, target: np.ndarray) -> float:
-    """Return the percentage of the reward budget that must be moved to turn the payment `shares` into `target`."""
+    """Return the total variation distance, in percent, between two divisions of the reward budget among members."""
     return float(50 * abs(shares - target).sum())
 
 

@@ -37,10 +37,12 @@ F, BOUND = 24, 2**30
 
 @dataclass
 class View:
-    """What a sender knows when it makes its update.
+    """The information from which a simulated attacker can forge its update in a round.
 
     Attributes:
-        honest: The updates already made in this round. Only omniscient attackers use them.
+        model: The model from which the round starts.
+        honest: The updates that other members have already made in this round. Only omniscient attackers use them.
+        train: Function that trains honestly on the attacker's data, and returns the update.
     """
 
     model: ModelBlob
@@ -265,7 +267,8 @@ class _Consortium:
         """Score a round's updates on the held-out data of the validator `name`.
 
         Each update gets two scores, as under the scoring rule named `merit`: how much it lowers the loss, and how much
-        of that decrease the previous round's updates (`earlier`) do not explain.
+        its novel component does. That component is what remains after projecting out the previous round's updates
+        (`earlier`) and the model's weights.
         """
         trainer, training = self._trainers[name], self._training
         return score_gains(

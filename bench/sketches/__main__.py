@@ -31,9 +31,10 @@ Figures = dict[str, str]
 
 
 def cosine_figures(run: Run, partner: Partner, examples: np.ndarray) -> Figures:
-    """Return, for each method, the mean cosine similarity of a curious member's reconstructions to the truth.
+    """Return how well each attack reconstructs other members' updates, as formatted cosine similarities by row label.
 
-    The member reconstructs how each other member's updates differ from the mean update.
+    The attacker, `partner`, is an honest-but-curious member. It estimates how each other member's updates differ from
+    the mean update, and each figure is the mean cosine similarity of these estimates with the true differences.
     """
     at_hand, best = partner.examples_at_hand(), partner.rebuild(examples)
     lasting = run.updates.sum(axis=0)[partner.others] - run.means.sum(axis=0)

@@ -35,17 +35,18 @@ _RANK_TOLERANCE = 1e-4
 
 
 class SketchedMovements:
-    """Estimates the scores of one round's updates from their sketches (random projections).
+    """Estimates how much each of a round's updates lowers the loss, from random projections (sketches) of the updates.
 
-    Each clipped update, and the part of it that is new, is expressed by coefficients of a few directions. These are the
-    b vectors that a scorer knows in full (the mean updates and the model), and each member's rest, k / (k - b) * R^T r.
-    Here r is the part of the member's sketch, of k numbers, that those vectors do not explain.
+    Each clipped update, and its novel component, is estimated as a linear combination of a few vectors. Of these, a
+    validator knows b in full: the mean updates and the model's weights. The others are one residual per member,
+    k / (k - b) * R^T r. Here k is a sketch's length, and r is what remains of the member's sketch after a least-squares
+    fit to the sketches of the b known vectors.
 
     Args:
         matrix: The round's projection matrix R.
         sketches: R u for each member's update u, the initial minus the final weights, `[members, k]`.
-        means: This round's mean update, and then the last one if there is one, each `[weights]`.
-        base: The model that this round's updates were made from.
+        means: This round's mean update, and then the previous round's if there is one, each `[weights]`.
+        base: The model from which this round's training started.
     """
 
     def __init__(self, matrix: sparse.csc_matrix, sketches: Float64, means: Sequence[Float32], base: ModelBlob) -> None:
@@ -71,7 +72,10 @@ class SketchedMovements:
         return self._model(self._middle)
 
     def scores_by_slope(self, gradient: Array) -> Measured | None:
-        """Return each update's estimated scores, given the loss's flat gradient at the model from `halfway`."""
+        """Estimate how much each update, and its novel component, lowers the loss, from the loss's gradient.
+
+        `gradient` is a flat vector, taken at the model to which half of the round's mean update has been applied.
+        """
         along_rests = self._rests @ (self._matrix @ gradient.astype(np.float64))
         return self._scores(np.append(Updates.of(self._rows).along(gradient), along_rests))
 

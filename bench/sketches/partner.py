@@ -85,11 +85,11 @@ class Partner:
         return np.array(examples)
 
     def rebuild(self, examples: np.ndarray | None = None, rounds: slice = slice(None)) -> np.ndarray:
-        """Estimate, as a curious member, how each other member's updates differ in direction from the mean update.
+        """Estimate the direction in which each other member's updates differ from the mean update, `[others, weights]`.
 
-        The estimate uses sketches (random projections) of their updates in `rounds`. The result has one unit vector per
-        member, `[others, weights]`. `examples` are vectors that resemble such differences, and define a Gaussian prior;
-        without them, all directions are equally likely.
+        This simulates an attack by an honest-but-curious member, which sees random projections (sketches) of the
+        updates in `rounds`. Each row is a unit vector. `examples` are vectors that resemble such differences, and
+        define a Gaussian prior; without them, all directions are equally likely.
         """
         matrix = sparse.vstack(self._matrices[rounds], format="csr")
         sums = np.hstack(list(unit(self._sums[rounds]))).T
@@ -103,9 +103,10 @@ class Partner:
         return unit(solved.T @ along @ directions + (matrix.T @ solved).T * variances)
 
     def differences(self, directions: np.ndarray, number: int) -> np.ndarray:
-        """Estimate each other member's update minus the mean update in round `number`, `[others, weights]`.
+        """Estimate how each other member's update differs from the mean update in round `number`, `[others, weights]`.
 
-        The unit vectors `directions`, from `rebuild`, are scaled to the lengths that the round's sketches show.
+        `directions` has the estimated direction of each difference as a unit vector. Each is scaled to the length that
+        the difference has in the round's random projection (sketch).
         """
         return np.asarray(directions * np.linalg.norm(self._sums[number], axis=1, keepdims=True), np.float32)
 

@@ -81,7 +81,7 @@ def _sketched_movements(run: Run, rounds: Sequence[Sketched]) -> Iterator[Sketch
 
 
 def _this_and_last(by_round: np.ndarray, number: int) -> list[np.ndarray]:
-    """Return the array's entry for round `number`, followed by that of the round before if there is one."""
+    """Return `[by_round[number], by_round[number - 1]]`, or only the first item in round 0."""
     return [by_round[number], by_round[number - 1]] if number else [by_round[0]]
 
 
@@ -102,9 +102,9 @@ def _by_gradient(movements: Movements | SketchedMovements, run: Run, network: Ne
 def _settle(run: Run, scores: Sequence[Sequence[Measured | None]], group_size: int = 1) -> np.ndarray:
     """Return each member's total payment for these scores, computed with the chaincode's rules; 1 is an equal share.
 
-    `scores` are in units of the loss. Their axes are round, validator, kind of score and update. The first kind is how
-    much an update lowered the loss. The second is the same for only the component of the update that earlier updates do
-    not explain, so a copied update scores nothing there.
+    `scores` has the axes `[round, validator, kind of score, update]`, and is in units of the loss. There are two kinds
+    of score: how much an update lowered the loss, and how much its novel component did. The novel component is what
+    remains after projecting out earlier updates, so a copied update has none.
     """
     members, rounds = len(run.sizes), len(scores)
     task = task_of("merit", members, rounds)

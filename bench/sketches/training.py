@@ -22,11 +22,12 @@ class Scenario(NamedTuple):
     """The settings of a simulated consortium that trains on Fashion-MNIST.
 
     Attributes:
-        network: A name in `NETWORKS`.
+        network: The neural network: "convolutional" or "dense".
         members: The number of organisations.
-        images: How many of the training images the organisations have in all.
-        is_skewed: Whether classes are divided by Dirichlet(0.5), and not evenly.
-        cheats: How many members cheat, in the order of `CHEATS`.
+        images: The total number of images that are divided among the organisations.
+        is_skewed: Whether each class is divided in Dirichlet(0.5) proportions (non-IID), rather than evenly.
+        cheats: How many members cheat. The first shuffles its labels, the second sends noise, the third copies the last
+            mean update, and the fourth copies it and adds noise.
     """
 
     network: str

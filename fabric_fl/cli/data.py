@@ -111,7 +111,11 @@ def with_reading(command: F) -> F:
 
 
 def with_corrections(command: F) -> F:
-    """Add the option `--corrections` to a command, and store its value in the `ReadingOptions` that it receives."""
+    """Add the option `--corrections` to a command, and store its value in the command's `reading` argument.
+
+    With `--corrections wait`, an analysis uses the earlier values of records that were edited since the last analysis,
+    instead of excluding those records.
+    """
     from dataclasses import replace
     from functools import wraps
 
@@ -128,7 +132,10 @@ def with_corrections(command: F) -> F:
 
 
 def with_answers(command: F) -> F:
-    """Give the command the options that choose a workbook's sheets and answer the questions about a table."""
+    """Add the options `--sheet`, which selects a workbook's sheet, and `--answer` to a command.
+
+    `--answer` resolves an ambiguity in how to read a table, such as whether to exclude its hidden rows.
+    """
     sheet = click.option("--sheet", help="The sheet of a workbook; '*' for all sheets with the same columns.")
     answer = click.option(
         "--answer",

@@ -81,10 +81,11 @@ def invite(
 
 
 def _best_model_bytes(session: Session, task: str) -> bytes:
-    """Return a task's best model as the bytes of a model file.
+    """Return a task's best model as the bytes of a model file, to attach to an invitation to join the network.
 
     Raises:
-        FabricFLError: The model does not predict a yes-no outcome, so a newcomer cannot try it on a table.
+        FabricFLError: The model does not predict a yes-no outcome, so the invited organisation could not evaluate it on
+            its own table.
     """
     from fabric_fl.analyses.jobs.external_validation import can_be_checked
     from fabric_fl.cli.support.bestmodel import choose_model_number

@@ -384,9 +384,9 @@ def _preload_table(me: Participant, task: Task) -> None:
 
 
 def _ask_about_answers(me: Participant, task: str) -> None:
-    """On a terminal, warn if the organisation's table may have been misread, and abort unless the user accepts that.
+    """On a terminal, warn if the organisation's table may have been misread, and abort unless the user continues.
 
-    The warning lists unanswered questions about how to read the file, and says if all records have the same outcome.
+    The warning lists unresolved ambiguities in the file's format, and says if all records have the same outcome.
     """
     from fabric_fl.tasks.taskgroup import Question
 

@@ -173,7 +173,7 @@ def _show_totals(
 
 
 def _show_refusals(refused: Sequence[Refusal]) -> None:
-    """Print the latest refusal of an update for each participant and reason."""
+    """Print which organisations' updates the validators rejected, and why; for repeated cases, only the latest."""
     last = {(refusal.participants, refusal.code): refusal for refusal in refused}
     if last:
         click.echo("\nRefused updates:")
@@ -228,7 +228,7 @@ def _scorer_metrics(ledger: FLLedger, task: str, settlement: Settlement) -> dict
 
 
 def _show_metrics(task: Task, j: int, measured: Mapping[str, Mapping[str, int]]) -> None:
-    """Print a table of the metrics of model number `j` on each validator's held-out records."""
+    """Print a table with a row per validator: the metrics that it measured for the task's model number `j`."""
     from fabric_fl.cli.round import metric_text, rounding_note
 
     values = {msp_id: decode_metrics(metrics) for msp_id, metrics in measured.items()}

@@ -59,15 +59,16 @@ class Button:
 
 @dataclass(frozen=True)
 class Duty:
-    """Something that an organisation is to do, or may decide.
+    """A transaction that an organisation must or may submit next, described for its to-do list.
 
     Attributes:
         what: Description of the action.
-        who: `person` if it needs a decision; `program` if the organisation's participant performs it automatically.
-        when: `now`; `patience`, after waiting long enough for the others; or `choice`, if it is optional.
-        command: The command that performs it.
+        who: "person" if a person must decide; "program" if `participant run` submits the transaction automatically.
+        when: "now" if it is due; "patience" if it is due once the task's timeout for the other organisations has
+            passed; or "choice" if it is optional.
+        command: The shell command that submits it.
         about: Background for the person who decides; "" if there is nothing to decide.
-        buttons: One button for each possible answer; none if the action is automatic.
+        buttons: One web button for each possible answer; none if the action is automatic.
     """
 
     what: str
@@ -131,7 +132,8 @@ def _choice(function: str, task: str, about: Mapping[str, Any]) -> tuple[str, st
     Args:
         function: The chaincode function that records the decision, such as `tasks:Start`.
         task: ID of the task concerned; "" if there is none.
-        about: The details of the proposal, such as the amount of tokens to issue and their recipient.
+        about: The details of what is to be decided. For a vote to issue tokens, these are the amount, the recipient and
+            the request's ID.
     """
     if function == "validators:Vote":
         who, q = about["validators"], str(about["q"])
@@ -239,9 +241,10 @@ def holds_out(task: Mapping[str, Any]) -> bool:
 
 
 def learns_from_logs(task: Mapping[str, Any]) -> bool:
-    """Return whether a task learns a decision rule from logs (offline reinforcement learning).
+    """Return whether a task learns a policy from logged decisions (offline reinforcement learning).
 
-    This avoids `fabric_fl.data`, which loads numpy and would double the time of commands that only read the ledger.
+    The task's JSON is parsed directly, because `fabric_fl.data` would load numpy and so double the running time of
+    commands that only read the ledger.
     """
     terms = None
     with suppress(ValueError):  # The creator may have written any text there.

@@ -16,13 +16,13 @@ _DIVERGENCE_FACTOR = 3
 
 @dataclass(frozen=True)
 class BestModel:
-    """The model with the lowest loss that the validators measured.
+    """The model of a task that has the lowest held-out loss, as measured by the validators.
 
     Attributes:
         number: The model's number in its task.
-        loss: The median of the validators' losses, in millionths, and not capped.
+        loss: `value` in millionths, rounded to an integer.
         after: How many later models were measured; none of them is better.
-        value: The same loss as an ordinary number.
+        value: The median of the validators' losses.
     """
 
     number: int

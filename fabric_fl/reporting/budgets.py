@@ -30,7 +30,7 @@ def privacy_sentences(ledger: FLLedger, task: Task) -> str:
 
 
 def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[str, int]]]) -> str:
-    """Return a sentence on the epsilon spent of a privacy budget, and what will be spent once all running tasks end."""
+    """Return a sentence that says how much epsilon of a privacy budget is spent now, and after all running tasks."""
     begins = f"{spent_of(budget)} of {budget.epsilon} for {budget.purpose}"
     after, others = budget, []
     for other, paid in running:
@@ -48,10 +48,10 @@ def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[s
 
 
 def _running(ledger: FLLedger, task: Task) -> list[tuple[Task, dict[str, int]]]:
-    """Return the running tasks that spend the same differential privacy budgets as `task`, with their charges.
+    """Return `(task, charges)` for each running task that spends the same differential privacy budgets as `task`.
 
-    Privacy budgets are kept per declared purpose of data use, so these are the tasks with noise and the same purpose.
-    The charges are a dict from a trainer's MSP ID to the number of the last model for which it has spent epsilon.
+    A privacy budget belongs to one purpose of data use, so these are the tasks with noise and the same purpose.
+    `charges` maps each trainer's MSP ID to the number of the last model for which it has spent epsilon.
     """
     running = {head.task for head in ledger.records(Head, {"status": RUNNING})}
     return [

@@ -28,11 +28,12 @@ _NAMED = 5
 
 @dataclass(frozen=True)
 class Contribution:
-    """What an organisation's work has been worth so far, and what it was paid.
+    """How much an organisation's updates have helped a task's model, and the tokens that it was paid.
 
     Attributes:
-        contribution: 1 is the average of all scored organisations. None if none of its updates has been scored.
-        payment: Tokens, for training and for checking together.
+        contribution: The validators' rating of its updates so far, scaled so that the scored organisations average 1;
+            None if none of its updates has been scored.
+        payment: Tokens that it received as a trainer and as a validator together.
     """
 
     contribution: float | None
@@ -214,9 +215,10 @@ def _grades(task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[s
 
 
 def _mean_shares(_task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[str, float]]:
-    """Yield, after each round, each organisation's mean share of the positive scores in the rounds so far.
+    """Yield, after each round, each organisation's mean contribution so far, for scoring rules that do not accumulate.
 
-    Payments follow these shares.
+    A round's contributions are its scores, with negative ones set to 0, scaled to average 1. The round's payments
+    follow them. Rounds without a positive score are not counted.
     """
     shares: dict[str, list[float]] = {}
     for settlement in settlements:
@@ -228,9 +230,9 @@ def _mean_shares(_task: Task, settlements: Iterable[Settlement]) -> Iterator[Map
 
 
 def _trains(task: Task) -> bool:
-    """Return whether a task trains a predictive model, as opposed to being a statistical analysis.
+    """Return whether a task trains a predictive model, rather than running a statistical analysis.
 
-    An analysis adds up totals, which are always masked.
+    An analysis has no updates to score: it adds up the organisations' totals, always with secure aggregation.
     """
     return not kind_of(task.model.kind).results
 

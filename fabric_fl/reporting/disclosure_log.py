@@ -174,7 +174,7 @@ def _computed(task: Task, number: int) -> str:
 
 
 def _count_phrase(number: int, one: str, what: str) -> str:
-    """Return a counted noun followed by a description, such as "2 sets of sums"."""
+    """Return a phrase that counts something: the arguments (2, "set", "of sums") give "2 sets of sums"."""
     return f"{count_of(number, one)} {what}"
 
 

@@ -24,11 +24,11 @@ MEDIAN = "median of the validators"
 
 @dataclass(frozen=True)
 class Figures:
-    """What one validator measured of a model.
+    """The metrics that one validator measured for a model on its held-out records.
 
     Attributes:
-        metrics: Ordinary numbers by name.
-        examples: Number of its held-out records; None if the task does not reveal it.
+        metrics: Each metric's value as a float, by name.
+        examples: Number of the validator's held-out records; None if the task does not reveal it.
     """
 
     metrics: Mapping[str, float]
@@ -37,11 +37,11 @@ class Figures:
 
 @dataclass(frozen=True)
 class RoundMetrics:
-    """What the validators measured of one committed model, in ordinary numbers.
+    """The metrics, such as loss and accuracy, that the validators measured for one round's model, as floats.
 
     Attributes:
-        median: The lower median of each metric, as the settlement has it.
-        validators: By MSP ID, the figures that went into the settlement.
+        median: Each metric's lower median over the validators, as recorded on the ledger with the round's payments.
+        validators: The metrics of each validator that counted towards those medians, by MSP ID.
     """
 
     median: Mapping[str, float]

@@ -25,18 +25,19 @@ _DIVERGED = "The newest common model has diverged: its loss is infinite."
 
 @dataclass(frozen=True)
 class Outcome:
-    """How good a task's models are.
+    """A summary of how well a task's models predict on the validators' held-out records.
 
     Attributes:
         metric: Name of the main metric, such as accuracy.
-        curve: Name of the metric to plot. A masked task rounds proportions, so its loss is more informative.
+        curve: Name of the metric to plot over the rounds. With secure aggregation, proportions such as accuracy are
+            published rounded, so the loss is more informative.
         newest: The newest model's value of `metric`.
-        guess: The baseline's value of `metric`; None if it is unknown.
-        best: The number of the round whose model was the best by its loss, or by `metric` where there is no loss.
-        last: The number of the newest settled round.
+        guess: The value of `metric` for a baseline that predicts a constant; None if it is unknown.
+        best: Number of the round whose model has the lowest loss, or the best `metric` if no loss was measured.
+        last: Number of the newest round whose metrics are on the ledger.
         examples: Number of held-out records; None if the ledger does not have it.
-        sentence: The best model's quality, in words.
-        value: The best model's value of the metric.
+        sentence: A sentence for users about the best model's quality.
+        value: The best model's value of `metric`.
     """
 
     metric: str
@@ -107,7 +108,11 @@ def decimals(examples: int | None) -> int:
 
 
 def baseline_metrics(loss: str, terms: DataSpec | None) -> dict[str, float]:
-    """Return the metrics of a baseline that always predicts the same, computed from the initial counts."""
+    """Return the metrics, such as accuracy and loss, of a baseline model that predicts a constant.
+
+    They are computed from the histogram of the target column in the task's data specification, `terms`. Metrics that
+    cannot be computed are omitted.
+    """
     metrics = {"auc": 0.5} if "crossentropy" in loss else {}
     if terms is None or terms.counts is None or terms.policy is not None:
         return metrics
@@ -127,7 +132,7 @@ def baseline_metrics(loss: str, terms: DataSpec | None) -> dict[str, float]:
 
 
 def commonest_outcome(terms: DataSpec) -> str | None:
-    """Return the target's most frequent class; None for a numeric target, or without initial counts."""
+    """Return the target column's most frequent class; None if it is numeric, or if its values were not counted."""
     target = terms.schema.column(terms.schema.target)
     if terms.counts is None or not target.answers:
         return None

@@ -15,15 +15,18 @@ from fl_chaincode.records import Merit, Model, Opening, Round, Settlement, Stand
 
 @dataclass(frozen=True)
 class MeritRound:
-    """An organisation's scores in one round under the scoring rule `merit`, and its running totals (accounts).
+    """The intermediate values of an organisation's rating in one round, under the scoring rule named `merit`.
+
+    That rule gives an update two scores: how much it lowered the loss, and how much its novel component did, which is
+    the part that earlier updates do not explain.
 
     Attributes:
-        new_marks: Each scorer's score for the part of the organisation's update that was new.
-        helped: The summary of the scores for how much the update lowered the loss; None if fewer than two other
-            organisations scored the update.
-        new: The summary of the scores for the update's new part.
-        accounts: The organisation's running totals of both kinds of score, after the round.
-        results: The contribution of each organisation whose update is in the model, before the contributions are scaled
+        new_marks: Each other validator's score for the novel component of the organisation's update.
+        helped: The median of the scores for the whole update, with the validators' disagreement; None if fewer than two
+            other organisations scored it.
+        new: The same for the novel component.
+        accounts: The organisation's running totals of both scores, after the round.
+        results: The contribution of each organisation whose update was aggregated, before the contributions are scaled
             to average 1.
     """
 
@@ -36,21 +39,26 @@ class MeritRound:
 
 @dataclass(frozen=True)
 class RoundPay:
-    """One settled round, as it concerns one organisation. Scores and grades are in millionths, money in tokens.
+    """How one organisation's payment for one round was calculated, with all intermediate values.
+
+    Scores and contributions are in millionths, and payments in tokens. Some fields apply only to one scoring rule:
+    `standing`, which compares cumulative scores; `merit`, which also scores how novel an update is; or `leave-one-out`.
 
     Attributes:
-        validators: Number of validators that share the tokens for checking.
-        checkers: The validators that had checked and scored when the model was committed.
-        marks: Each other scorer's score for the organisation's update; empty if the update is not in the model.
+        validators: Number of validators that share the tokens for validating.
+        checkers: The validators that had attested the model when it was committed, and whose scores count.
+        marks: Each other validator's score for the organisation's update; empty if the update was not aggregated.
         mark: The single score that the scoring rule derived from `marks`.
-        average: Under the scoring rule `standing`, the round's gain divided by the number of updates or masked groups.
-        apart: Under `standing`, the difference between the two middle scores in `marks`, or for an odd number between
-            the median's two neighbours. If the round had no gain, the absolute value of the (upper) median is added.
+        average: Under `standing`, the score of all updates together, divided by the number of updates or secure
+            aggregation groups.
+        apart: Under `standing`, the validators' disagreement: the difference between the two middle scores in `marks`,
+            or for an odd number between the median's two neighbours. If the score of all updates together is not
+            positive, the absolute value of the (upper) median is added.
         before: Under `standing`, the organisation's cumulative scores when the round began; None if it was not scored.
         standing: Under `standing`, the organisation's cumulative scores after the round.
-        grades: The grade of each organisation in the model; members of a masked group have that of the group. Under
-            `leave-one-out`, their scores, but at least 0.
-        checking: The round's tokens for checking; `checked` is the organisation's part.
+        grades: The contribution of each organisation whose update was aggregated; members of a secure aggregation group
+            have the group's. Under `leave-one-out`, their scores, but at least 0.
+        checking: The round's tokens for validating; `checked` is the organisation's part.
         training: The round's tokens for training; `trained` is the organisation's part.
         merit: Under `merit`, the organisation's scores and running totals; None if it was not scored.
     """
@@ -149,11 +157,11 @@ def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mappi
 def _by_merit(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
 ) -> RoundPay:
-    """Return a copy of `pay` with the round's scores and contributions computed under the scoring rule named `merit`.
+    """Return a copy of `pay` with the round's scores and contributions, computed by the scoring rule named `merit`.
 
-    That rule rates how much updates lowered the loss, and how much of this earlier updates do not explain. `own` names
-    the trainer or secure aggregation group whose payment is explained. The round is also added to the running totals in
-    `cumulative`.
+    That rule gives an update two scores: how much it lowered the loss, and how much its novel component did, which is
+    the part that earlier updates do not explain. `own` names the trainer or secure aggregation group whose payment is
+    explained. The round is also added to the running totals in `cumulative`.
     """
     assessed = merit_rule.assess(units, openings, cumulative.of(Merit, tuple(units)))
     cumulative.update(assessed.merits)
@@ -196,9 +204,10 @@ def _by_standing(
 def _by_medians(
     pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], _cumulative: CumulativeScores
 ) -> RoundPay:
-    """Return `pay` with the round's scores filled in, under the scoring rule `leave-one-out`.
+    """Return a copy of `pay` with the round's scores, computed by the scoring rule named `leave-one-out`.
 
-    Each update is paid in proportion to the median of its validators' scores, where a negative median counts as 0.
+    An update's score is the lower median of the scores that other validators gave it. Payments are proportional to
+    these scores, where a negative one counts as 0.
     """
     given = {scorer: opening.scores for scorer, opening in openings.items()}
     scores = {unit: rewards.lower_median(list(_scores_from_others(units, unit, given).values())) for unit in units}

@@ -133,9 +133,10 @@ def _contribution_lines(round_: RoundPay, msp_id: str, results: Mapping[str, int
 
 
 def _merit_lines(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
-    """Yield lines of text that show how an organisation's contribution follows from the scoring rule `merit`.
+    """Yield lines that explain to a user how validators' scores give an organisation's contribution in a round.
 
-    The rule rates how much the organisation's updates lowered the loss, and how much of that effect was new.
+    They apply to the scoring rule named `merit`. It rates how much the organisation's updates lowered the loss, and how
+    much of that decrease earlier updates do not explain.
     """
     accounts = round_.accounts
     if round_.helped is None or round_.new is None:
@@ -202,9 +203,10 @@ def _standing_lines(round_: RoundPay, after: Standing, result: int) -> Iterator[
 
 
 def _score_lines(round_: RoundPay) -> Iterator[str]:
-    """Yield lines of text that explain an update's score in one round, under the scoring rule `standing`.
+    """Yield lines that explain to a user how the validators' scores of an update were combined in one round.
 
-    They list the validators' scores, the median that is used, and how far the validators disagree.
+    They list the scores, the median that is used, and how far the validators disagree. They apply to the scoring rule
+    named `standing`, which compares an organisation's cumulative score with an average organisation's.
     """
     if len(round_.marks) < MIN_SCORERS:
         yield _TOO_FEW

@@ -21,15 +21,17 @@ from fl_chaincode.records import COMMITTED, WAITING, Round, Settlement
 
 @dataclass(frozen=True)
 class RoundProgress:
-    """One round at one moment.
+    """A snapshot of a training round's progress on the ledger, for display.
 
     Attributes:
-        model: Digest of the model that it committed; "" before that.
-        attested: The validators that have attested in the round's present attempt.
-        agreeing: The largest number of attestations that name the same result.
-        metrics: Lower medians of the opened metrics, in millionths; empty until the round is settled. See `values`.
-        awaits: For whom the round waits, as a sentence; "" where there is nobody, or an open one has no update yet.
-        refused: Whose updates were refused, and why; "" where nobody's was.
+        model: Digest of the model that the round committed; "" before that.
+        attested: The validators that have attested a result in the round's current attempt.
+        agreeing: The largest number of validators that attest the same result.
+        metrics: The lower median of each metric over the validators, in millionths; empty until the round's payments
+            are made. `values` has them as floats.
+        awaits: A phrase that says which organisations the round is waiting for; "" if it waits for none, or if it is
+            open for updates and none has arrived yet.
+        refused: A phrase that says whose updates were rejected, and why; "" if none was.
     """
 
     round: int

@@ -15,18 +15,19 @@ from fl_chaincode.records import ACTIVE, Budget, Declaration, Head, Participant,
 
 @dataclass(frozen=True)
 class TaskView:
-    """What one task discloses.
+    """One task's entry in a data protection report: whose data the task uses, and who can read what is sent.
 
     Attributes:
-        state: running, finished or cancelled.
+        state: "running", "finished" or "cancelled".
         models: Number of committed models.
-        trainers: The organisations whose data it uses.
-        readers: MSP IDs of the validators that read each update; empty if updates are masked.
-        sums: The groups whose sum of updates all members see; empty if updates are not masked.
-        noise: Whether it trains with differential privacy.
-        counts: Whether it only computes the initial counts: totals of each column.
+        trainers: MSP IDs of the organisations whose data the task uses.
+        readers: MSP IDs of the validators that read each update; empty with secure aggregation.
+        sums: The secure aggregation groups, as tuples of MSP IDs. All members see each group's sum of updates. Empty
+            without secure aggregation.
+        noise: Whether the task trains with differential privacy.
+        counts: Whether it is a preliminary task that only counts the values in each column.
         threes: Whether those counts are rounded to multiples of three; otherwise they are exact.
-        reading: Clauses that say who can read what.
+        reading: Phrases for the report that say who can read what.
     """
 
     id: str
@@ -43,12 +44,13 @@ class TaskView:
 
 @dataclass(frozen=True)
 class BudgetView:
-    """An organisation's privacy budget for the purpose.
+    """An organisation's differential privacy budget for one purpose of data use, as shown in a data protection report.
 
     Attributes:
-        records: Number of records that it has declared for the purpose; None if it has no valid declaration.
-        spent: The epsilon spent and allowed, such as ``1.00 of 3``; "" if the organisation has no budget.
-        meaning: What the budget promises to a person, in a sentence.
+        records: Number of records that the organisation has declared for the purpose; None if it has no valid
+            declaration.
+        spent: The epsilon spent and allowed, such as ``1.00 of 3``; "" if the organisation has no privacy budget.
+        meaning: A sentence that explains what the privacy budget guarantees to a person in the data.
     """
 
     msp_id: str
@@ -59,11 +61,13 @@ class BudgetView:
 
 @dataclass(frozen=True)
 class PurposeReport:
-    """All that was learnt from the data for a purpose.
+    """A data protection report on all tasks that use data for one declared purpose, and on what they disclose.
 
     Attributes:
-        shown: A sentence for each organisation's update that can be worked out by comparing several masked tasks.
-        unbounded: Tasks without noise, which no budget bounds.
+        shown: A warning for each organisation whose update can be derived by comparing the secure aggregation sums of
+            several tasks.
+        unbounded: IDs of the tasks without differential privacy, whose disclosure no privacy budget limits. Preliminary
+            tasks that only count records are not listed.
     """
 
     purpose: str

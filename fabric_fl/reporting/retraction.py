@@ -15,13 +15,13 @@ from fl_chaincode.records import CANCELLED
 
 @dataclass(frozen=True)
 class Validity:
-    """What a question's creator has said about it since it was asked.
+    """Whether a task's creator has withdrawn its result or replaced it with a correction.
 
     Attributes:
-        creator: MSP ID of the question's creator.
-        withdrawn: The reason for which it withdrew the question; "" if it has not.
-        replaced_by: The name of the question that corrects this one; "" if there is none.
-        corrects: The name of the earlier question that this one corrects; "" if there is none.
+        creator: MSP ID of the task's creator.
+        withdrawn: The reason that the creator gave for withdrawing the result; "" if it has not done so.
+        replaced_by: The name of the later task that corrects this one; "" if there is none.
+        corrects: The name of the earlier task that this one corrects; "" if there is none.
     """
 
     creator: str
@@ -36,7 +36,7 @@ class Validity:
 
     @property
     def notice(self) -> Sentence:
-        """The warning for anyone who reads or uses the result; "" if it is valid."""
+        """A warning not to use the task's result because its creator has withdrawn or replaced it; otherwise ""."""
         if self.replaced_by:
             return "Do not use this result: " + called(self.creator) + f" has replaced it with {self.replaced_by}."
         if self.withdrawn:
@@ -46,15 +46,15 @@ class Validity:
 
 
 class Validities:
-    """The validity of any number of questions. It reads the ledger's tasks only once."""
+    """Looks up whether tasks' results were withdrawn or replaced, listing the ledger's tasks only once."""
 
     def __init__(self, ledger: FLLedger) -> None:
         self._ledger = ledger
 
     def of(self, question: Question) -> Validity:
-        """Return a record of whether a task's result was withdrawn or replaced, and which task it corrects.
+        """Return whether a task's result was withdrawn or replaced, and which earlier task it corrects.
 
-        `question` stands for the task together with its auxiliary tasks, such as the one that counts the records first.
+        `question` is the task together with its auxiliary tasks, such as the preliminary one that counts the records.
 
         Raises:
             LedgerRefused: The ledger has no such task.

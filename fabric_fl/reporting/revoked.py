@@ -16,11 +16,13 @@ from fl_chaincode.records import Declaration, Model
 
 @dataclass(frozen=True)
 class RevokedData:
-    """A declaration that was revoked after models had learnt from its data.
+    """A data set whose owner revoked its use after a task's models had been trained on it.
 
     Attributes:
+        participant: MSP ID of the organisation that owns the data.
+        number: Number of the declaration with which it registered the data on the ledger for `purpose`.
         task: ID of the task that used the data.
-        first: Number of the first model that was trained on them.
+        first: Number of the first model that was trained on the data.
         last: Number of the last such model.
     """
 

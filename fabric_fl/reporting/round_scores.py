@@ -14,17 +14,23 @@ from fl_chaincode.records import Settlement, Task
 
 @dataclass(frozen=True)
 class RoundScore:
-    """An update's score (`mark`) and grade in millionths, or None. Members of a masked group have the group's."""
+    """How the validators rated one organisation in one round. With secure aggregation, the values are its group's.
+
+    Attributes:
+        mark: The score of its update, in millionths; None if too few other validators scored the update.
+        grade: Its contribution over all rounds so far, where 1,000,000 is average; None if the scoring rule does not
+            accumulate scores.
+    """
 
     mark: int | None = None
     grade: int | None = None
 
 
 def scores_of_round(task: Task, settlement: Settlement) -> dict[str, RoundScore]:
-    """Return a `RoundScore` for each organisation whose update was scored in a round, by MSP ID.
+    """Return the score of each organisation's update in one round, with its contribution so far, by MSP ID.
 
-    It has the update's score and, under a cumulative scoring rule, the organisation's rating over all rounds so far
-    (`grade`). With secure aggregation, each member gets the values of its group.
+    `settlement` is the ledger's record of the round's scores and payments. Only scoring rules that accumulate scores
+    over rounds record a contribution. With secure aggregation, each member gets the values of its group.
     """
     if settlement.grades is None:  # only rules whose scores add up have grades
         return {msp_id: RoundScore(score) for msp_id, score in settlement.scores.items()}

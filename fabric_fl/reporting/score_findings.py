@@ -46,15 +46,18 @@ UNCOMPARED = "The scorers could not tell the members apart: each round had only 
 
 @dataclass(frozen=True)
 class IdleRounds:
-    """In how many rounds the updates of a member, or of a masked group, were of no use. A round counts at most once.
+    """The numbers of rounds in which the update of a member, or of a secure aggregation group, was useless.
+
+    Each round counts as at most one of `zero`, `copies` and `harmful`.
 
     Attributes:
-        scored: Rounds in which at least two others scored the update.
-        zero: Rounds in which the update changed nothing.
-        copies: Rounds in which it only repeated what all members could read, while the typical update did not. A copy
-            with added noise is not recognised, nor is one that helped fewer than two scorers.
-        harmful: Rounds in which it raised the others' loss, clearly more than the typical update did. 0 if that was
-            rare enough to be chance.
+        scored: Rounds in which at least two other validators scored the update.
+        zero: Rounds in which the update had no effect on the loss.
+        copies: Rounds in which the update only repeated earlier ones that all members could read, while the round's
+            typical update did not. A copy is not recognised if noise was added to it, or if it lowered the loss of
+            fewer than two validators.
+        harmful: Rounds in which the update raised the other validators' loss clearly more than the typical update did.
+            It is 0 if that was rare enough to be chance.
     """
 
     scored: int
@@ -71,13 +74,13 @@ class IdleRounds:
 
 @dataclass(frozen=True)
 class ScoreFindings:
-    """Warnings that qualify a task's contributions: useless updates, or scores that cannot tell members apart.
+    """Warnings about a task's scores: that members sent useless updates, or that the members cannot be ranked.
 
     Attributes:
-        idle: By MSP ID, the numbers of rounds with a zero, copied or harmful update, for members that had any. The
-            members of a masked group have the group's numbers.
-        indistinct: A sentence that says why the scorers could not tell the members apart; None if they could.
-        notes: Both findings as sentences, in which `display_names.named` can name the organisations.
+        idle: By MSP ID, in how many rounds a member's update was zero, copied or harmful. Members without such rounds
+            are omitted. With secure aggregation, each member has its group's numbers.
+        indistinct: A sentence that says why the scores cannot rank the members; None if they can.
+        notes: All these warnings as sentences, whose MSP IDs `display_names.named` can expand to organisations' names.
     """
 
     idle: Mapping[str, IdleRounds] = field(default_factory=dict)
@@ -125,10 +128,10 @@ def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iter
 def _rounds(
     task: Task, groups: Units, settlements: Iterable[Settlement], openings: Iterable[Opening]
 ) -> Iterator[tuple[Units, Mapping[str, Opening]]]:
-    """Yield a pair for each round in `settlements`: who was scored, and the scores that each validator revealed.
+    """Yield `(senders, scores)` for each round in `settlements`, the ledger's records of the rounds' payments.
 
-    The first item has the members of each scored trainer or secure aggregation group. The second omits validators whose
-    scores were incomplete, or were revealed only after the round's payments.
+    `senders` has the members of each trainer or secure aggregation group whose update was scored. `scores` has each
+    validator's revealed scores, unless these were incomplete or were revealed only after the round's payments.
     """
     by_round: dict[int, list[Opening]] = defaultdict(list)
     for opening in openings:

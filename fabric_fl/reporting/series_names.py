@@ -96,7 +96,10 @@ def without_button(task: Task, name: str, absent: Collection[str]) -> Button | N
 
 
 def _can_continue(task: Task, absent: Collection[str]) -> bool:
-    """Return whether a task can be continued without the absent trainers: some remain, and its kind allows it."""
+    """Return whether a new task could resume training from this task's model without the `absent` trainers.
+
+    At least one trainer must remain, and the kind of model must support resuming, which statistical analyses do not.
+    """
     return not set(task.trainers).issubset(absent) and kind_of(task.model.kind).continues
 
 

@@ -56,15 +56,15 @@ class ExampleError(FabricFLError):
 
 @dataclass(frozen=True)
 class Outcome:
-    """One organisation's held-out error with its own model and with the common model, and its payment.
+    """One organisation's held-out error with its own model and with the federated model, and its payment.
 
     Attributes:
         records: Number of records in the organisation's file.
         measure: Name of the error measure, such as "log loss".
         alone: Error of the model that was trained only on the organisation's data.
-        common: Error of the common model.
-        paid: Tokens for training and for checking.
-        checking: The part of `paid` that was for checking.
+        common: Error of the federated model.
+        paid: Tokens that the organisation received as a trainer and as a validator.
+        checking: The part of `paid` that it received as a validator.
     """
 
     name: str
@@ -161,10 +161,10 @@ class RunningExample:
             yield processes
 
     def outcomes(self, processes: Processes) -> list[Outcome]:
-        """Wait for the training processes, and return each organisation's errors (own and common model) and payment.
+        """Wait until training ends; return each organisation's payment, and its local and federated models' errors.
 
         Raises:
-            ExampleError: A process failed.
+            ExampleError: An organisation's training process failed.
         """
         return self.compared(
             {
@@ -174,10 +174,10 @@ class RunningExample:
         )
 
     def compared(self, losses: Mapping[Path, float]) -> list[Outcome]:
-        """Train a model on each organisation's data only, and compare its error with that of the federated model.
+        """Return each organisation's payment, and its held-out error with a local model and with the federated one.
 
-        Return an `Outcome` per organisation, with both errors and the tokens that the organisation was paid. `losses`
-        has the federated model's held-out loss at each organisation, keyed by the organisation's folder.
+        The local models are trained here, each on one organisation's data only. `losses` has the federated model's
+        held-out loss at each organisation, keyed by the organisation's folder.
         """
         with open_session(next(iter(self._files))) as session:
             task = session.ledger.task(self.task)

@@ -70,7 +70,7 @@ def explanations() -> dict[str, Explanation]:
 
 
 def explanation(code: str) -> Explanation:
-    """Return the meaning, messages and remedies of one error code, parsing only the source files that matter."""
+    """Return the meaning, messages and remedies of one error code, as extracted from the package's source code."""
     return _Reader(_read_package_sources()).explain([code])[code]
 
 
@@ -93,7 +93,7 @@ class _Class:
 
 
 class _Module:
-    """A parsed file, which knows the text that a name has at each line."""
+    """The AST of one Python source file, with methods that evaluate its string expressions without running it."""
 
     def __init__(self, source: str) -> None:
         self.nodes = list(ast.walk(ast.parse(source)))
@@ -142,11 +142,10 @@ class _Module:
         return None
 
     def passed(self, message: ast.expr | None, remedy: ast.expr | None) -> Iterator[list[ast.expr | None]]:
-        """Yield the `[message, remedy]` pairs, as AST expressions, that one error in the source code can have.
+        """Yield each `[message, remedy]` pair of AST expressions that one error constructor in the source can receive.
 
-        The first pair is the two arguments themselves. If `message` is a parameter of the enclosing function, that
-        function is a helper that builds errors. One more pair then follows for each call of it in this source file,
-        with the call's arguments substituted.
+        The first pair is `message` and `remedy` as given. If `message` is a parameter of the enclosing function, a
+        further pair follows for each call of that function in this file, with the call's arguments substituted.
         """
         yield [message, remedy]
         if not isinstance(message, ast.Name) or (function := self._enclosing_function(message)) is None:

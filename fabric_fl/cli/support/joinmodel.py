@@ -18,7 +18,7 @@ from fabric_fl.network.membership.invitation import Invitation
 def try_model(
     invitation: Invitation, data: Path, reading: ReadingOptions | None = None
 ) -> tuple[ValidationResult, tuple[str, ...]]:
-    """Validate the invitation's model on a local table, and return the result and notes about the table.
+    """Evaluate the model that came with an invitation on a local table; return the metrics and notes about the table.
 
     Raises:
         FabricFLError: The invitation has no model, or the table does not match the model's schema.

@@ -21,11 +21,13 @@ logger = logging.getLogger(__name__)
 
 
 class FolderJoining:
-    """The steps of joining a network, with their state in a folder's invitation.fl and request.fl.
+    """Takes an invited organisation through joining a network, for the web page of `fabric-fl join`.
+
+    Its progress is saved in two files: the invitation (invitation.fl) and the request to join (request.fl).
 
     Args:
         folder: The folder for these two files. If they exist, joining resumes from them.
-        home: The directory for the newcomer's part of the network.
+        home: The folder in which the joining organisation's keys and network nodes are set up.
     """
 
     def __init__(self, folder: Path, home: Path) -> None:
@@ -90,7 +92,7 @@ class FolderJoining:
         self.invitation = invitation
 
     def tried(self, table: Path) -> str:
-        """Validate the invitation's model on a table, and return the result as text."""
+        """Evaluate the model that came with the invitation on a local table, and return a summary for the user."""
         validation, notes = run_in_subprocess(
             try_model, self._require_invitation(), table, seconds=seconds_for(table.stat().st_size)
         )
@@ -129,7 +131,7 @@ class FolderJoining:
         return self.invitation
 
     def _newcomer(self) -> Newcomer:
-        """Return a `Newcomer`, the object that prepares and sends the request to join the network."""
+        """Create the helper that prepares and sends this organisation's request to join, and later starts its nodes."""
         return Newcomer(self._require_invitation(), self._home, notify=logger.info)
 
     def _await_admission_and_start(self) -> None:

@@ -31,11 +31,11 @@ def handle_errors(status: int = 1) -> Iterator[None]:
 
 
 class LazyGroup(Group):
-    """A group that knows its commands by name, module and one line of help.
+    """A click command group that imports a subcommand's module only when it is needed, so that `--help` is fast.
 
     Args:
-        lazy: For each heading of the help, a dict from a command's name to its "module:attribute" and summary.
-        aliases: The command's name for each alias.
+        lazy: The subcommands, as `{heading in the help: {name: ("module:attribute", one-line summary)}}`.
+        aliases: A dict from each alternative name to the subcommand's real name.
     """
 
     def __init__(

@@ -29,7 +29,7 @@ _MILLIONTHS = frozenset({"best", "gain", "grade", "grades", "metrics", "min_delt
 
 
 class Output:
-    """Print results in the form that was asked for."""
+    """Prints a command's results to stdout, either as text and tables for people or as JSON (`--format json`)."""
 
     def __init__(self, form: str) -> None:
         self.is_json = form == "json"
@@ -109,7 +109,10 @@ def _format_cell(value: object) -> str:
 
 
 def label(field: str) -> str:
-    """Return the display label for a field of a ledger record, such as `head.j`. JSON keeps the ledger's names."""
+    """Return the name under which a ledger record's field is shown in tables: "head.j" becomes "head.number".
+
+    JSON output keeps the ledger's own names.
+    """
     return ".".join(_LABELS.get(part, part) for part in field.split("."))
 
 
@@ -141,7 +144,10 @@ def with_json(command: F) -> F:
 
 
 def chosen_format(context: click.Context, option: click.Parameter, form: str) -> str:
-    """Return the format that --format or --json asks for; the callback of --format."""
+    """Return the output format: "json" if `--json` was passed, and otherwise the value of `--format`.
+
+    This is the click callback of `--format`. It raises a usage error if the two options contradict each other.
+    """
     if not context.meta.get(_JSON):
         return form
     if form != "json" and context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE:

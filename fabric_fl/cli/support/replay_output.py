@@ -15,7 +15,7 @@ _STATUS = {DIFFERS: 1, NOT_RECOMPUTED: 3}  # click exits with 2 after a usage er
 
 
 def status(replay: TaskReplay) -> int:
-    """Return an audit's exit status: 0 if all committed results are reproduced, 1 if one differs, 3 if undecided.
+    """Return an audit's exit status: 0 if it reproduced all results, 1 if one differs, 3 if it could not check them.
 
     Rounds whose files are past the task's retention period are ignored, provided that other rounds were recomputed.
     """
@@ -120,7 +120,7 @@ def _lost_rounds(replay: TaskReplay) -> list[int]:
 
 
 def _expired_rounds(replay: TaskReplay) -> list[int]:
-    """Return the numbers of the rounds that an audit could not recompute because they are older than files are kept."""
+    """Return the numbers of the rounds that an audit could not recompute because their files had expired."""
     return [round_.number for round_ in replay.rounds if round_.past]
 
 

@@ -117,7 +117,7 @@ def _display_path(path: Path) -> str:
 
 
 def share_or_file(holdout: str | None) -> Path | float | None:
-    """Return what --holdout means: a share of the table such as 0.2, or another file."""
+    """Parse the value of `--holdout`: a fraction of the records such as 0.2, or else the path of a file."""
     if holdout is None:
         return None
     try:

@@ -29,7 +29,7 @@ _PATIENCE_SECONDS = 15.0  # short, because a person is waiting
 
 @dataclass(frozen=True)
 class Session:
-    """A connection to the ledger, and the blob stores beside it."""
+    """An organisation's connection to the ledger, with access to the blob stores that hold model and update files."""
 
     msp_id: str
     network: Network

@@ -94,7 +94,7 @@ class ConnectedOrganisation:
         return weights.path.read_bytes()
 
     def model(self, task: Task, number: int) -> ModelBlob:
-        """Return a task's committed model; 0 is the one that it started from."""
+        """Return the weights of a task's model with this number; number 0 is the initial model."""
         return CommittedModels(self._session.ledger, self._session.reader, task, patience=0).read(number)
 
     def compared(self, task: str) -> str:

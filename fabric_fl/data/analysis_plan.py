@@ -24,12 +24,12 @@ DESIGN = (FIRST_DAY, BEFORE_RANDOMISATION, COMPETING_EVENTS, SAME_LENGTH)
 
 @dataclass(frozen=True)
 class Plan:
-    """The plan of a task, to which its participants agree.
+    """The analysis plan of a task: the research question and how to answer it, which the organisations approve.
 
     Attributes:
         question: The question in words.
         model: The kind of model that answers it, and its options, as a task file has them.
-        curves: Options of a survival analysis that follows on the same tables; empty if there is none.
+        curves: Options of a follow-up task that computes survival curves from the same tables; empty if there is none.
         about: The predictor of interest; "" if the question is about all columns.
         trial: Whether the predictor of interest was randomised.
         until: The last day on which an organisation can join, as 2026-01-31; "" for no deadline.
@@ -37,7 +37,8 @@ class Plan:
         replaces: The ID of an earlier question that this one corrects. It counts only if both have the same creator.
         population: The patients that the question is about. Only analyses of the same population are compared.
         predicts: Whether the question is how likely the outcome is for a new person.
-        design: The analyst's answers to the questions in `DESIGN`.
+        design: True-or-false facts about the study that no table shows, such as whether there are competing events.
+            `DESIGN` lists the keys.
         looks: How often the analysis will be run at most, as more patients arrive; 0 if that is not planned.
         at: The time up to which risks are compared, in the unit of the time column; None to let the follow-up decide.
         impossible: By column, the levels in which the outcome cannot occur. All organisations exclude these people.

@@ -52,8 +52,8 @@ def count(table: Table) -> Counts:
 def count_rounded(table: Table, uniform: KeyedUniform) -> Counts:
     """Return a histogram of each column, with every count randomly rounded to a multiple of three.
 
-    Each histogram starts with the number of missing values, followed by one count per bin or level. Small counts are
-    not suppressed.
+    Its layout is `[missing, bins…]` for a number, `[missing, rare, levels…]` for a category, and `[missing, no, yes]`
+    for a yes-no column. Small counts are not suppressed or pooled, so `rare` is always 0.
 
     Raises:
         TableError: The table has too few records (FL-DATA-TOO-FEW), or a count exceeds `MAX_COUNT` (FL-DATA-SIZE).

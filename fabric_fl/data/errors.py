@@ -51,9 +51,10 @@ class Problem:
         column: The column's name in the schema; "" if the problem is not in a single column.
         row: The cell's row number; 0 if the problem is not in a single cell.
         question: The question whose answer solves it; None if only the file or the schema can be corrected.
-        kind: `CELL`, `MORE_CELLS`, `MEANING` or `RANGE`; empty for any other problem.
+        kind: `CELL` for an invalid cell, `MORE_CELLS` for the count of further invalid cells, `MEANING` if it is not
+            known which value means yes, `RANGE` for many implausible values; empty for any other problem.
         fault: What is wrong, without the place and the remedy, such as "is not a number".
-        choices: The words whose meaning is open, or the units in which the values would be plausible.
+        choices: For `MEANING`, the values to ask about. For `RANGE`, the units in which the values would be plausible.
     """
 
     text: str

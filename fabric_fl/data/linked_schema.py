@@ -38,12 +38,12 @@ class CrossingFileError(SchemaError):
 
 @dataclass(frozen=True)
 class LinkedParty:
-    """One party of a linked analysis, without its columns.
+    """One organisation in a linked analysis (vertical federated learning), and how its people are identified.
 
     Attributes:
         owner: The organisation's registered name, or its MSP id.
         records: The maximum number of records that it contributes.
-        people: The header of each identifier's column in its table, by identifier name.
+        people: For each personal identifier by which records are matched, such as the surname, its column's header.
         missing: Words that mean a missing value in its table.
         name: The organisation's registered name, if `owner` is its MSP id.
     """
@@ -118,7 +118,10 @@ class LinkedLayout:
         return replace(schema, columns=tuple(self.levels_of(column) for column in schema.columns))
 
     def levels_of(self, column: Column) -> Column:
-        """Return a numeric column with cut points as a category of intervals; return any other column unchanged."""
+        """Turn a numeric column that has cut points into a categorical one, with levels such as "20 to 40 years".
+
+        Any other column is returned unchanged.
+        """
         if column.name not in self.cuts or not isinstance(column, Number):
             return column
         cuts = [f"{Decimal(cut):,}" for cut in self.cuts[column.name]]

@@ -27,15 +27,18 @@ def mapping_targets(said: str) -> tuple[str, ...]:
 
 
 def column_of(meaning: str) -> str:
-    """Return the column name in a header's mapping target: "age" for "age", "age.since" or "age.until"."""
+    """Return the column name on the right side of `--column HEADER=COLUMN`, without any ".since" or ".until".
+
+    These suffixes say that the header holds the start or end date of a duration: "age.since" gives "age".
+    """
     return meaning.rpartition(".")[0] if meaning.endswith(_DATE_SUFFIXES) else meaning
 
 
 def split_pair(text: str, *, at_first: bool = False) -> tuple[str, str]:
-    r"""Return both sides of an option's last `=`, or of its first. `\=` is an equals sign within a name.
+    """Split an option's NAME=VALUE text at its last `=` and return both sides; two empty strings if it has none.
 
-    With `at_first`, the text is split at its first `=`, and the right side keeps its backslashes so that the caller can
-    split it again.
+    An `=` after a backslash does not split the text, and loses the backslash. With `at_first`, the text is split at its
+    first `=`, and the right side keeps its backslashes so that the caller can split it again.
     """
     positions = [match.start() for match in re.finditer(r"(?<!\\)=", text)]
     if not positions:
@@ -51,7 +54,7 @@ def _escape_equals_signs(name: str) -> str:
 
 
 def merge_mappings(before: str, said: str) -> str:
-    """Return the schema columns that a header supplies, after the user maps it to `said` having mapped it to `before`.
+    """Combine a header's old mapping to schema columns, `before`, with the user's new one, `said`; return the result.
 
     The new mapping normally replaces the old one. If it makes the header the start or end date of a duration, earlier
     uses as a date are kept, as in "age.until,stay.since", because one date may serve two durations.
@@ -67,10 +70,11 @@ def _column_of_key(key: str) -> str:
 
 @dataclass(frozen=True)
 class ReadingOptions:
-    """Options that resolve what is ambiguous in a table's file.
+    """What a table's owner has said about how to read the file, such as its column mappings, units and date order.
 
     Attributes:
-        columns: The schema's column for each header of the file; for a date, `age.since` or `age.until`.
+        columns: By header of the file, the schema column that it supplies. "age.since" and "age.until" stand for the
+            start and end dates from which the column `age` is computed.
         units: For a column, the unit of its numbers where the file does not say it.
         absent: Columns that the file does not have; all of their values are missing.
         missing: Words that mean a missing value in this file.
@@ -78,7 +82,8 @@ class ReadingOptions:
             other word then means no.
         no: For a column, the word or words that mean no in this file.
         levels: For a column, the levels that words of this file mean, such as `{"w": "female"}`.
-        corrections: `wait` to use the earlier values of a few records that were corrected since the last analysis.
+        corrections: What to do if a few records were corrected since the last analysis: "wait" uses their earlier
+            values, so that no record is excluded.
         decimal: The decimal mark, a point or a comma.
         dates: How 03/04/2020 is read: day-first or month-first; year-first for 20/04/03.
         encoding: The encoding of a text file, by Python's name.

@@ -26,7 +26,7 @@ _PACK_AGAIN = "Pack it again: `fabric-fl data pack FILE --task TASK --out FOLDER
 
 
 class Arrays(NamedTuple):
-    """The files of a packed folder."""
+    """The .npy files of features (`x`), labels (`y`) and optional weights in a folder that `data pack` wrote."""
 
     x: ArrayFile
     y: ArrayFile

@@ -43,12 +43,14 @@ _BIAS_SHARE = 0.05  # If more than this share was excluded, the result may be bi
 
 @dataclass(frozen=True)
 class Exclusion:
-    """People who were excluded for one reason.
+    """The number of people who were excluded from an analysis for one reason.
 
     Attributes:
-        reason: `TOO_SMALL`, `MISSING`, `HELD_OUT`, `PROTECTED`, `SEVERAL` or `IMPOSSIBLE`.
+        reason: `TOO_SMALL` (their organisation had too few complete records), `MISSING` (a value was missing),
+            `HELD_OUT`, `PROTECTED` (comparing two analyses would reveal them), `IMPOSSIBLE` (the outcome cannot occur
+            in their category), or `SEVERAL` (rare reasons, merged).
         people: The number of people.
-        column: For `MISSING`, the column without a value; for `IMPOSSIBLE`, the column of the level.
+        column: For `MISSING`, the column without a value; for `IMPOSSIBLE`, the column with that category.
     """
 
     reason: str
@@ -70,15 +72,18 @@ class Exclusion:
 
 @dataclass(frozen=True)
 class Flow(Sequence[tuple[str, int]]):
-    """The people of all organisations in one analysis. It is also the sequence of the flow table's lines.
+    """How many people an analysis included and excluded, over all organisations (its participant flow).
+
+    As a sequence, it holds the (label, number) rows of the participant flow table.
 
     Attributes:
-        analysed: People in the result, exactly.
-        records: Their records; more than `analysed` if some people have several.
+        analysed: The exact number of people in the analysis.
+        records: The number of their records; more than `analysed` if some people have several.
         organisations: How many organisations took part.
         exclusions: Rounded counts by reason, without those that are 0.
-        excluded_with_outcome: About how many of the excluded people had the outcome, if that is yes or no.
-        is_recorded: False for analyses by earlier versions. They counted records, and not every exclusion.
+        excluded_with_outcome: About how many of the excluded people had the outcome; None unless it is a yes-no column.
+        is_recorded: False for an analysis that ran on an earlier release of fabric-fl. Those releases counted records
+            rather than people, and did not count every exclusion.
     """
 
     analysed: int
@@ -109,11 +114,12 @@ class Flow(Sequence[tuple[str, int]]):
         """Build the participant flow (people analysed and excluded) from the sum of all organisations' counts.
 
         Args:
-            totals: `Flow.size` numbers.
+            totals: The element-wise sum of the vectors that `OwnFlow.totals` gives in each organisation.
             columns: The columns in which a missing value excludes a record.
             organisations: How many organisations took part.
             yes_no: Whether the outcome is yes or no.
-            impossible: The columns with levels in which the outcome cannot occur.
+            impossible: The names of the columns that have a category in which, by the analysis plan, the outcome cannot
+                occur.
         """
         analysed, records, with_outcome, *counts = (round(total) for total in totals)
         reasons = zip((*_exclusion_reasons(columns, impossible), (SEVERAL, "")), counts, strict=True)
@@ -235,13 +241,15 @@ class Flow(Sequence[tuple[str, int]]):
 
 @dataclass(frozen=True)
 class OwnFlow:
-    """The exact participant flow of one organisation. Only `totals` is shared.
+    """One organisation's exact numbers of analysed and excluded people (its participant flow).
+
+    The organisation shares only the vector from the method `totals`, in which the exclusions are rounded.
 
     Attributes:
-        analysed: People with a record in the analysis.
+        analysed: The number of people with a record in the analysis.
         records: The number of analysed records.
         exclusions: One count for each possible reason, also if it is 0.
-        excluded_with_outcome: How many of the excluded people had the outcome; 0 unless it is yes or no.
+        excluded_with_outcome: How many of the excluded people had the outcome; 0 unless the outcome is a yes-no column.
     """
 
     analysed: int
@@ -312,9 +320,9 @@ class OwnFlow:
     def totals(self, chance: KeyedUniform) -> list[int]:
         """Return this organisation's counts of analysed and excluded people, as a vector to be summed with the others'.
 
-        Counts of excluded people are rounded at random. Reasons for exclusion that apply to fewer than ten people are
-        merged into one count. Two reasons bias no result and are never merged: being held out, and being in a category
-        in which the outcome cannot occur.
+        Counts of excluded people are rounded at random, and those below ten are merged into one count. Two counts are
+        never merged, because these exclusions do not bias a result: that of held-out people, and that of people in a
+        category in which the outcome cannot occur.
         """
         pooled = [each for each in self.exclusions if each.people < DEFAULT_MIN_COUNT and each.reason not in _PLANNED]
         small = sum(each.people for each in pooled)
@@ -329,7 +337,7 @@ class OwnFlow:
 
 
 def _lost(exclusions: Sequence[Exclusion]) -> int:
-    """Return how many people were excluded for reasons that can bias a result."""
+    """Return how many people were excluded from an analysis for reasons that can bias it, such as a missing value."""
     return sum(each.people for each in exclusions if each.reason not in _PLANNED)
 
 

@@ -20,10 +20,11 @@ _ID = r"[\w-]{1,80}"
 
 @dataclass(frozen=True)
 class Population:
-    """The patients, customers or other people that one or more questions are about.
+    """The patients, customers or other people whom one or more analyses study.
 
     Attributes:
-        id: An ID that all these questions share. It is derived from the name in the first one.
+        id: An ID that all analyses of these people share. It is derived from the name that the first analysis gave
+            them.
         name: The display name, such as "Acute myeloid leukaemia".
     """
 
@@ -36,7 +37,8 @@ class Population:
 
         Args:
             name: The display name.
-            taken: IDs that other populations already have. A number is appended to the new ID to avoid them.
+            taken: IDs of populations that are known to be other people, even if they have the same name. If the new ID
+                would be one of them, a number is appended.
         """
         name = " ".join(name.split())[:120]
         stem = re.sub(r"[\W_]+", "-", folded(name))[:60].strip("-") or "patients"

@@ -204,13 +204,14 @@ def duplicate_header_message(name: str, options: Sequence[str]) -> str:
 def with_earlier_options(
     data: Any, schema: Schema, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> ReadingOptions:
-    """Return a table's reading options, completed from those that its owner gave for earlier tables.
+    """Return the options for reading a table, with gaps filled from the options that its owner gave for earlier tables.
 
     Args:
         data: The table.
         schema: The columns to read.
         reading: The options for this table, which take precedence.
-        usual: The options for earlier tables. Those about other headers, or columns outside `schema`, are ignored.
+        usual: The options for earlier tables. Those about headers that this table lacks, or about columns outside
+            `schema`, are ignored.
 
     Raises:
         TableError: The data is not a table, or is too large.
@@ -280,7 +281,9 @@ def numbered_rows(
 def layouts_of(
     data: Any, options: ReadingOptions, schema: Schema | None = None, *, any_size: bool = False
 ) -> list[Layout]:
-    """Return the candidate layouts of a file, a DataFrame or a cursor: one for each way to split it into cells.
+    """Return each plausible way (`Layout`) to read a file, a DataFrame or a cursor as rows of cells.
+
+    They differ in the separator of a text file, the sheet of a workbook, or the rows that form the header.
 
     Args:
         data: The table.
@@ -642,9 +645,10 @@ class _RowReader:
         return later
 
     def _repeats_name(self, taken: Sequence[tuple[ColumnParser, Sequence[object], dict[str, Block]]]) -> Mask:
-        """Return a mask of the rows that may be repeated header rows: their first parsed cell equals its header.
+        """Return a mask of the rows that may repeat the header row, judging by the first column that is parsed.
 
-        Parsing does not always reveal these rows, because a category with a catch-all level accepts any text.
+        A row is marked if its cell in that column equals the column's header. Parsing does not always reveal these
+        rows, because a category with a catch-all level accepts any text.
         """
         parser, cells, _ = next((each for each in taken if each[0].place is not None), taken[0])
         names = [self._header_row[position] for position in parser.place.positions.values()] if parser.place else []

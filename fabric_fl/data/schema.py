@@ -32,10 +32,10 @@ SPANS = ("years", "months", "weeks", "days")
 class Column:
     """Base class of a schema's columns. Subclasses implement whatever depends on the column's kind.
 
-    A new kind is a subclass; `tests/unit/data/test_column_kinds.py` names each reader that it lacks.
+    After you add a kind as a subclass, `tests/unit/data/test_column_kinds.py` shows which code does not handle it yet.
 
     Attributes:
-        joins_rare: Whether rare values are counted together, in an extra first bin.
+        joins_rare: Whether the column's histogram has an extra first bin, in which rare levels are counted together.
         name: The column's name in the schema, in records and in the exported model.
         aliases: Other headers that the column may have in files.
         missing: Words that mean a missing value in this column.
@@ -74,7 +74,7 @@ class Column:
         return values + self.joins_rare
 
     def numbers(self, values: Integers, scaling: Scaling | None = None) -> Float64:
-        """Return the column's integer codes as floats. Only the subclass for numeric columns uses `scaling`."""
+        """Return the column's stored integers as floats. `scaling` is ignored, except by the subclass `Number`."""
         return values.astype(np.float64)
 
     def inputs(self, values: Integers, scaling: Scaling | None = None) -> list[Float64]:
@@ -111,11 +111,12 @@ class Number(Column):
         low: The lowest value that is plausible anywhere, as decimal text.
         high: The highest plausible value, as decimal text.
         units: Factors that convert other units to the column's, as decimal text or ratios.
-        zeros: For a unit with an offset, its value at 0 of the column's unit, as decimal text: 32 for °F and °C.
-        since: Headers of a date, or one date (as 2020-03-01), from which the time until `until` is counted.
-        until: Headers of a date, or one date, at which that time ends.
+        zeros: For a unit with an offset, its value at 0 of the column's unit, as decimal text: 32 for °F if the column
+            is in °C.
+        since: For a duration, its start: the possible headers of a date column, or a fixed date such as 2020-03-01.
+        until: For a duration, its end, in the same form.
         usual: The range that holds about two thirds of the values by common knowledge, as decimal text.
-        per: The increase for which analyses report a ratio or a difference, as decimal text.
+        per: The increase, such as 5 years, per which analyses report a ratio or a difference, as decimal text.
     """
 
     kind: ClassVar[str] = "number"
@@ -298,7 +299,8 @@ class Schema:
         columns: The model's features and its target.
         target: The name of the column to predict.
         missing: Words that mean a missing value in any column.
-        least: The minimum number of records behind a count that leaves an organisation.
+        least: The minimum number of records that an organisation needs to take part. It is also the threshold below
+            which counts are suppressed or pooled.
         group: The column that identifies each record's patient or machine; None if each has one record.
         start: The name of the column with the time from which a record is observed (`from` in a file); None if all
             records are observed from time 0.

@@ -117,9 +117,9 @@ class DataSpec:
 
     @property
     def uncounted(self) -> DataSpec:
-        """A copy with only the schema, analysis plan and any actions, for the task that computes column histograms.
+        """The data specification for the preliminary task that computes this task's column histograms.
 
-        The histograms themselves are omitted, because that preliminary task has yet to produce them.
+        It is a copy with only the schema, the analysis plan and, for reinforcement learning, the names of the actions.
         """
         return DataSpec(
             self.schema, policy=None if self.policy is None else Policy(self.policy.actions), plan=self.plan
@@ -195,7 +195,8 @@ class DataSpec:
 def _options_for_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptions:
     """Reduce a file's reading options to those for parsing one record, whose fields have the headers `names`.
 
-    Column mappings and units of other headers are dropped, and so are options about the file as a whole.
+    Mappings of these headers to columns are kept, with the units of the columns so mapped. So is what the user has said
+    about the meaning of cell texts. Options about the file as a whole, such as its encoding, are dropped.
     """
     known = set(map(heading, names))
     columns = {header: column for header, column in reading.columns.items() if heading(header) in known}

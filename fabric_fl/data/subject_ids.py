@@ -65,7 +65,7 @@ def is_identity(header: str) -> bool:
 
 
 def likeliest_id_column(headers: Mapping[T, str]) -> T | None:
-    """Return the key of the header that is most likely that of a patient or machine ID; None if there is none."""
+    """Return the key in `headers` whose header most likely names a patient or machine ID; None if no header does."""
     ranks = {key: header_rank for key, header in headers.items() if (header_rank := id_header_rank(header)) is not None}
     return min(ranks, key=ranks.__getitem__, default=None)
 
@@ -77,7 +77,9 @@ def are_repeated(counts: Counter[T]) -> bool:
 
 
 class UndeclaredIdColumn:
-    """Counts the records per ID in a likely ID column of a file whose schema names no `group`.
+    """A column that seems to hold patient or machine IDs, although the schema declares no ID column (`group`).
+
+    It counts the records per ID, so that the table's owner can be warned if IDs recur.
 
     Args:
         position: The column's index in a row.
@@ -136,12 +138,12 @@ def group_line(header: str) -> str:
 
 
 class GroupCells:
-    """Converts the cells of a patient or machine ID column to fingerprints.
+    """Converts the cells of a patient or machine ID column to 64-bit hashes (fingerprints).
 
     The same patient has the same fingerprint in every file, even if a spreadsheet turned the ID 0017 into 17 or 17.0.
 
     Args:
-        missing: Folded words that mean a missing ID.
+        missing: Normalised texts that mean a missing ID.
     """
 
     def __init__(self, missing: frozenset[str]) -> None:
@@ -152,7 +154,7 @@ class GroupCells:
         return np.fromiter(map(self._known.__getitem__, cells), np.int64, len(cells))
 
     def read(self, seen: Sequence[Integers]) -> Block:
-        """Concatenate the patient or machine ID hashes from the first pass, `glance`, into one `Block` of values.
+        """Join hashes of patient or machine IDs, one array per batch of rows in `seen`, into one `Block` of values.
 
         A long numeric ID whose last digits a spreadsheet has rounded away is marked as invalid.
         """

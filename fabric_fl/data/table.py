@@ -25,14 +25,14 @@ class Table:
 
     Attributes:
         schema: The schema with which the file was read.
-        values: By column, one integer per record, encoded as `Block` describes. The values of a packed folder are read
-            on demand.
+        values: By column, one integer per record: a number times 10**decimals, 1 or 0 for yes or no, or a level's
+            index. If the table is a folder that `data pack` wrote, they are read from disk on demand.
         rows: Each record's row number in the file, as a spreadsheet counts.
         notes: Messages for the owner about how the table was read. They quote no values.
         doubts: The notes that warn of values that may be wrong.
-        groups: The fingerprint of each record's patient or machine, int64 `[n]`, the same in every table of the
-            organisation; the lowest integer for a missing ID. None if the schema names no `group`. Fingerprints never
-            leave the organisation: see `by_group`.
+        groups: A hash of each record's patient or machine ID, int64 `[n]`, the same in every table of the organisation;
+            the lowest integer for a missing ID. None if the schema has no ID column (`group`). The hashes never leave
+            the organisation; the method `by_group` replaces them by consecutive numbers.
         questions: Questions that the owner has not answered yet. Each is also among the doubts.
         has_periods: Whether a patient's records are successive periods of time, each with a start and a stop.
     """
@@ -126,7 +126,7 @@ class Table:
 
 
 class _Decoder(dict[int, Value]):
-    """Decodes a column's integer values into the form that written records have."""
+    """A mapping from a column's stored integers to readable values: decimal text, a boolean, a level's name or None."""
 
     def __init__(self, column: Column, missing: int) -> None:
         self._column = column

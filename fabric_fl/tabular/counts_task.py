@@ -46,7 +46,7 @@ _F = KINDS[COUNTS].task["quantisation"]["f"]
 
 
 def describe_counts(schema: Schema, version: int = 1) -> ModelDescription:
-    """Describe the initial model of the task that sums column histograms: a vector with one zero for each count.
+    """Return the model description for the task that sums column histograms. Its "model" is a vector of counts, all 0.
 
     `version` is the counting method: 1 publishes small counts as 0, and 2 rounds all counts to multiples of three.
     """
@@ -58,10 +58,10 @@ def describe_counts(schema: Schema, version: int = 1) -> ModelDescription:
 def counting_spec(
     spec: Mapping[str, Any], model: Mapping[str, Any], schema: Schema, version: int = 1
 ) -> dict[str, Any]:
-    """Return the specification of a preliminary task that computes column histograms for the task in `spec`.
+    """Return the specification of the preliminary task that sums all organisations' column histograms for a main task.
 
     Args:
-        spec: The specification of the task whose data is counted.
+        spec: The specification of the main task.
         model: The `model` field of the new specification, which describes a vector with one element per count.
         schema: The schema of all organisations' tables.
         version: The counting method: 1 publishes small counts as 0, and 2 rounds all counts to multiples of three.
@@ -107,14 +107,15 @@ def counts_folder(private: Path) -> Path:
 
 
 class CountsTrainer:
-    """A trainer that sends an organisation's counts as its update.
+    """A trainer whose update carries the histograms of an organisation's columns; it trains nothing.
 
-    Counts that were sent once are sent again, even after records were added: the difference would reveal those records.
+    Histograms that were sent once are sent again unchanged, even after records were added: the difference would reveal
+    those records.
 
     Args:
         trainer: The trainer whose table is counted. A trainer that was given arrays cannot take part, because zeros
             would be mistaken for the organisation's counts.
-        private: The organisation's private folder, where its counts are kept.
+        private: The organisation's private folder, where the histograms are kept.
     """
 
     def __init__(self, trainer: Trainer, private: Path) -> None:
@@ -123,10 +124,11 @@ class CountsTrainer:
         self._folder = counts_folder(private)
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Raise an error unless the organisation's data is a table that matches the schema and has enough records.
+        """Compute and save the organisation's column histograms; raise an error if its data cannot provide them.
 
-        This also computes and saves the table's column histograms, unless they were saved earlier. With version 1 of
-        the counting method, the table is checked even then, because the main task will need it.
+        The data must be a table that matches the schema and has enough records. Histograms that were saved earlier are
+        reused. If small counts are suppressed rather than rounded (version 1 of the counting method), the table is
+        checked even if its histograms are reused, because the main task will need it.
         """
         table, terms = self._require_table(task), DataSpec.from_text(task.data or "")
         if terms.population is not None:

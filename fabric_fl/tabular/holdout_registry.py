@@ -20,10 +20,12 @@ logger = logging.getLogger(__name__)
 
 
 class FirstSchemas:
-    """The schemas by which an organisation has held out records, stored in its private folder.
+    """The saved schemas with which an organisation first split its tables into training and held-out records.
+
+    Later tasks split a table by the same schema, so that they hold out the same records.
 
     Args:
-        private: The organisation's private folder.
+        private: The organisation's private folder, in which the schemas are saved.
     """
 
     def __init__(self, private: Path) -> None:

@@ -69,7 +69,7 @@ def _number_inputs(values: Any, column: Number, terms: DataSpec) -> list[Any]:
 
 
 def _word_inputs(values: Any, column: Column, terms: DataSpec) -> Any:
-    """Encode strings by a lookup table that holds the model inputs for each word."""
+    """Return a Keras tensor that encodes the raw strings of a yes-no or categorical column as model inputs."""
     keras = tensorflow().keras
     assert isinstance(column, YesNo | Category)
     known = words_of(column)

@@ -29,7 +29,7 @@ from fabric_fl.tabular.holdout_registry import FirstSchemas
 
 
 def needs_log_error() -> DataError:
-    """Return the error for a reinforcement learning task that was given a table or arrays instead of a log."""
+    """Return the error for a reinforcement learning task that was given a table or arrays, not logged transitions."""
     return DataError(
         "this task learns a rule for decisions from logs",
         code="FL-DATA-TYPE",
@@ -51,8 +51,10 @@ class OwnTable:
 
     Attributes:
         rules: The organisation's disclosure rules for analyses.
-        first: The schemas by which the organisation has held out records before; None without a private folder.
-        memory: The store of which equal records were held out before; None without a private folder.
+        first: The saved schemas with which tables were first split, so that later tasks hold out the same records; None
+            until `belongs_to` gives the table a private folder.
+        memory: The saved state of which duplicate records were held out, so that they stay held out; None until
+            `belongs_to` is called.
     """
 
     def __init__(self, data: Any, holdout: Any = None, reading: ReadingOptions | None = None) -> None:
@@ -80,7 +82,7 @@ class OwnTable:
 
     @property
     def source(self) -> tuple[Any, Any]:
-        """The (data, holdout) pair given to the constructor: the file, DataFrame or cursor, and what to hold out."""
+        """The table's file, DataFrame or cursor, and its holdout: another table, a share to hold out, or None."""
         return self._data, self._holdout
 
     def examples(self, data: str | None) -> tuple[Examples, Examples | None]:
@@ -238,12 +240,15 @@ class OwnTable:
         return self._parts
 
     def _as_first_read(self, whole: Table) -> Table:
-        """Return the table as read with the schema that first divided it into training and held-out records.
+        """Read the table again with the schema of an earlier task, so that the same records are held out as then.
 
         Held-out records are chosen by a hash of their values, so a schema with other columns would select other
-        records. `whole`, the table as read with the current schema, is returned instead in three cases: no earlier
-        schema matches the table (the current one is then saved); the source cannot be read again; or the table has
-        patient or machine IDs, which then decide the held-out records.
+        records. The oldest saved schema that reads the same number of records is used. If there is none, the current
+        one is saved.
+
+        `whole` is the table as read with the current schema. It is returned if no earlier schema applies, if there is
+        no private folder to save schemas in, if the source cannot be read again, or if patient or machine IDs decide
+        which records are held out.
         """
         can_read_again = isinstance(self._data, str | Path) or hasattr(self._data, "columns")  # a cursor is read once
         if self.first is None or whole.schema.group is not None or not can_read_again:

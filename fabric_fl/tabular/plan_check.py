@@ -99,7 +99,7 @@ def _changes(terms: DataSpec, before: Plan | None, task: Task, agreed: Task | No
 
 
 def _is_planned(model: Mapping[str, Any], task: Task, terms: DataSpec) -> bool:
-    """Return whether a task uses the model kind and options given in `model`, the entry from its analysis plan."""
+    """Return whether a task trains the model that its analysis plan names: `model` has the planned kind and options."""
     kind = str(model.get("kind"))
     if kind != task.model.kind.removeprefix("crossed-"):
         return False

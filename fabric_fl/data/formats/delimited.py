@@ -150,7 +150,10 @@ def _detect_encoding(path: Path, known: str) -> Encoding:
 
 @dataclass(frozen=True)
 class _Text:
-    """A file with an encoding and a separator (`fabric_fl.data.formats.source.Text`)."""
+    """A delimited text file whose rows are read with Python's `csv`, in a known encoding and with a known separator.
+
+    It implements `fabric_fl.data.formats.source.Text`.
+    """
 
     path: Path
     encoding: Encoding
@@ -177,7 +180,10 @@ class _Text:
             raise TableError(f"{self.path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from None
 
     def rows(self, position: int = 0, number: int = 0) -> Iterator[Row]:
-        """Yield the file's rows of cells from the offset `position`. `number` rows precede that offset."""
+        """Yield the file's rows of cells, starting at the file offset `position`.
+
+        `number` is how many rows precede that offset, so that an error message can name the correct row.
+        """
         return chain.from_iterable(self._row_batches(position, number))
 
     def _row_batches(self, position: int, number: int) -> Iterator[Iterable[Row]]:
@@ -227,6 +233,7 @@ class _Text:
         return map(blanks_to_separator, lines) if self.separator == BLANKS else lines
 
     def _csv_reader(self, lines: Iterable[str]) -> Reader:
+        """Return a strict `csv` reader that splits lines at this file's separator, and skips spaces before cells."""
         return csv.reader(lines, delimiter=self.separator, skipinitialspace=True, strict=True)
 
     def _split_into_rows(self, file: TextIO) -> Iterator[Row]:

@@ -28,10 +28,13 @@ Floats = npt.NDArray[np.float64]
 
 
 class TypedReader:
-    """Read blocks of rows for as long as each line is one row with `width` cells.
+    """A fast reader that uses polars to split a large delimited text file into blocks of rows.
+
+    It stops at the first group of lines in which a line is not one row of `width` cells. The method `rest` then reads
+    the remaining rows with Python's `csv`.
 
     Args:
-        text: The file.
+        text: The file, with its encoding and separator.
         width: The number of cells in its header; at least two.
     """
 
@@ -97,7 +100,10 @@ def _unquoted_lines(data: bytes, separator: bytes, count: int, width: int) -> by
 
 
 class _Column:
-    """One column of a frame. Each view of it is computed for all its blocks at once, when one of them needs it."""
+    """A polars column of text cells that caches what is computed from it, such as its cells parsed as numbers.
+
+    Several blocks of rows share the column. Each result is computed for all of them when the first one needs it.
+    """
 
     def __init__(self, series: pl.Series) -> None:
         self.series = series

@@ -31,10 +31,10 @@ _ROWS_PER_FETCH = 5000
 
 
 class Skipped(list[object]):
-    """An empty row in the place of one that is not read, so that the other rows keep their numbers.
+    """An empty placeholder for a row that is not read, such as a hidden one, so that later rows keep their numbers.
 
     Args:
-        kind: What such rows are called in a note, in the plural; "" if they need no note.
+        kind: The plural noun by which the table's owner is told of such rows; "" if they are not reported.
     """
 
     def __init__(self, kind: str) -> None:
@@ -42,7 +42,10 @@ class Skipped(list[object]):
 
 
 class Labels(Skipped):
-    """A further row of the header, such as the wording of a survey's questions. `cells` has its texts."""
+    """An empty stand-in for a descriptive row below the header, such as the wording of a survey's questions.
+
+    The row is not read as a record. Its texts are kept in the attribute `cells`.
+    """
 
     def __init__(self, cells: Row) -> None:
         super().__init__("further header rows")
@@ -77,21 +80,24 @@ class Text(Protocol):
 
 @dataclass(frozen=True)
 class Layout:
-    """One way to split a source into rows of cells. The rows can be read repeatedly, except those of a cursor.
+    """One way to read a file, a sheet, a DataFrame or a cursor as rows of cells, such as splitting a text at commas.
+
+    The rows can be read repeatedly, except those of a cursor.
 
     Attributes:
         name: A description for messages, such as "a text with commas".
         head: The first rows.
         rows: A function that returns an iterator over all rows.
-        first: The number that a person sees beside the first row.
+        first: The row number of the first row, as messages give it.
         explicit: Whether the first row is always the header.
-        exact: Whether a row with more or fewer cells than the header is not a row of this table.
-        uncalculated: Positions of cells in a row that are formulas without a result.
+        exact: Whether every row must have as many cells as the header, as in a text that is split at spaces.
+        uncalculated: Indices of the columns that have formulas without a result.
         notes: Messages for the owner about how the source was opened.
         sheet: The name of the sheet, if it is one sheet of a workbook.
-        marked_rows: By the key of their question, the numbers of hidden and of struck-out rows that are read.
-        hidden_columns: Positions of the cells in a row that a spreadsheet hides.
-        merged: By position, the numbers of the rows whose cell continues a merged cell above it.
+        marked_rows: The numbers of the hidden rows and of the struck-out rows that are read, under the keys
+            `HIDDEN_ROWS` and `STRUCK_ROWS`.
+        hidden_columns: Indices of the columns that a spreadsheet hides.
+        merged: By column index, the numbers of the rows whose cell continues a merged cell above it.
         text: The file, if it is a text with one separator between cells.
     """
 
@@ -149,7 +155,7 @@ def _native_row(row: Any) -> Row:
 
 
 class _Converters(dict[type, Callable[[Any], object]]):
-    """By type, the function that converts a cell to one of Python's own types."""
+    """A cache that maps a cell's type, such as NumPy's, to a function that converts it to a built-in Python value."""
 
     def __missing__(self, kind: type) -> Callable[[Any], object]:
         if kind.__name__ in ("NAType", "NaTType"):  # These are pandas' missing values.
@@ -165,6 +171,7 @@ class _Converters(dict[type, Callable[[Any], object]]):
 
 
 def _missing_cell_to_none(_: Any) -> None:
+    # This is the converter for pandas' missing values, NA and NaT.
     return None
 
 
@@ -184,6 +191,7 @@ def _datetime64_to_datetime(cell: Any) -> object:
 
 
 def _decode_bytes_cell(cell: bytes) -> str:
+    """Decode a cell of bytes as UTF-8, with Windows-1252 for any bytes that are not valid in UTF-8."""
     return cell.decode("utf-8", OR_WINDOWS)
 
 
@@ -217,7 +225,7 @@ class _Cells(Sequence[object]):
 
 
 class TypedCells(Sequence[object]):
-    """Cells of text in one column, which answer common questions without a Python step for each cell."""
+    """A column's text cells with vectorised parsing and look-up, which is much faster than a Python loop over them."""
 
     @abstractmethod
     def numbers(self, mark: str) -> npt.NDArray[np.float64]:
@@ -244,7 +252,7 @@ class TypedCells(Sequence[object]):
 
 
 class RowBlock:
-    """A block of consecutive rows, stored as parts that each hold the columns of a few rows."""
+    """Consecutive rows of a table that can be read by row or by column. They are stored in small batches, by column."""
 
     def __init__(self, parts: Sequence[Columns]) -> None:
         self._parts = parts

@@ -147,7 +147,7 @@ class _Sheet:
 
 
 class _Quantities(dict[float, Quantity]):
-    """A cache of numbers as a number format with a unit shows them."""
+    """A cache that maps a spreadsheet's stored number to the number and unit that it displays, such as 0.46 to 46%."""
 
     def __init__(self, unit: str) -> None:
         self._unit = unit

@@ -58,14 +58,16 @@ _CORRECT = "Correct your file and choose it again. Your answers are kept."
 
 @dataclass(frozen=True)
 class EarlierMapping:
-    """A column's mapping in an earlier table, keyed by the column's name, or `NAME.since` or `NAME.until` for a date.
+    """How a schema column was read from a table that the owner added earlier, so that the same can be proposed again.
+
+    These objects are looked up by the column's name, or by `NAME.since` or `NAME.until` for the dates of a duration.
 
     Attributes:
         header: The column's header in that table.
         yes: Words that meant yes there.
         no: Words that meant no.
         unit: The unit of its numbers; empty for the schema's own.
-        levels: The level that each of its words meant.
+        levels: For a categorical column, the level that each cell text meant.
     """
 
     header: str
@@ -101,7 +103,7 @@ def preview_and_read(data: Path, schema: Schema, said: ReadingOptions) -> tuple[
 
 
 class _PreviewBuilder:
-    """One table, with its columns matched to those of a schema."""
+    """Matches a table's headers to a schema's columns, and builds the preview that shows its owner how it is read."""
 
     def __init__(self, data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, EarlierMapping]) -> None:
         self._data = data

@@ -28,13 +28,15 @@ _GROWTH_FACTOR = 1.2  # The table may grow by this factor until the task begins.
 
 @dataclass(frozen=True)
 class PartDraft:
-    """A drafted part file of a linked analysis, which a person must still review.
+    """A draft of the file that describes an organisation's columns for a linked analysis (vertical federated learning).
+
+    A person must still review it.
 
     Attributes:
         owner: The registered name of the organisation that holds the columns.
         records: The maximum number of records that the organisation contributes.
-        people: The header of each identifier's column, by identifier name.
-        schema: The draft of the other columns.
+        people: For each personal identifier by which records are matched, such as the surname, its column's header.
+        schema: The drafted schema of the columns that are not identifiers.
     """
 
     owner: str
@@ -45,7 +47,7 @@ class PartDraft:
 
     @property
     def questions(self) -> list[str]:
-        """Return a phrase for each blank that a person must still fill in in this drafted description of a table.
+        """Return a phrase for each blank in this draft that a person must still complete.
 
         The blanks can be the organisation's name, the header that identifies a person, and columns' plausible ranges.
         """

@@ -100,7 +100,7 @@ Q = TypeVar("Q", int, Decimal)
 
 @dataclass(frozen=True)
 class SchemaDraft:
-    """A drafted schema, which a person must still review.
+    """A schema that was inferred from one organisation's file, and that a person must still review.
 
     Attributes:
         columns: Fields of each column, as the schema's file has them.
@@ -111,7 +111,8 @@ class SchemaDraft:
         group: The header of the patient or machine ID column, if some IDs have several records.
         quarters: The quartiles of each numeric column, rounded to two significant digits.
         around: A range around each numeric column's values, rounded outwards to 1, 2 or 5 times a power of ten.
-        codes: For a column that the user declared yes-no, its two words and their counts, if yes is not known yet.
+        codes: For a column that the user declared yes-no, its two values and their counts, if the user has yet to say
+            which one means yes.
         with_unit: Names of the columns whose unit the file gives.
         headers: By column, its header in the file.
     """
@@ -350,7 +351,7 @@ class _ColumnProfile:
 
     @property
     def is_repeated(self) -> bool:
-        """Whether enough of the column's values recur for it to be an ID that groups several records per patient."""
+        """Whether the column's values, if taken as patient IDs, show that patients have several records."""
         return are_repeated(self._counts)
 
     def drafted(
@@ -433,7 +434,10 @@ class _ColumnProfile:
         )
 
     def _meanings(self, said: Mapping[str, int]) -> dict[str, list[str]]:
-        """Return `means_yes` and `means_no`: the column's words for yes and no, other than the common ones.
+        """Return the schema fields `means_yes` and `means_no` for this yes-no column, without any that would be empty.
+
+        They list the column's own texts for yes and no, such as "dead" and "alive". Texts that every yes-no column
+        accepts are omitted. `said` maps the texts that the file's owner has explained to 1 for yes or 0 for no.
 
         Raises:
             TableError: The file's owner has not said what one of the column's words means.
@@ -602,13 +606,13 @@ def count_records(data: Any, options: ReadingOptions | None = None) -> int:
 
 @dataclass(frozen=True)
 class _TableProfile:
-    """The profile of a table as its file has it, before any schema.
+    """A table's headers and the value counts of its columns, from which a schema is drafted.
 
     Attributes:
-        layout: The chosen layout.
+        layout: The way in which the file was split into rows of cells.
         header: The row with the columns' names.
         names: The columns' names, made unique.
-        cells: The profile of each column.
+        cells: The value counts of each column.
         records: The number of records that were read.
         notes: Messages for the table's owner about its sheets and rows.
         unused: By name, the reason why a column cannot be a feature, whatever its cells are.

@@ -24,12 +24,12 @@ ABSENT = "-"
 
 @dataclass(frozen=True)
 class Option:
-    """One possible reply.
+    """One choice that a web form offers as the answer to a question about a table.
 
     Attributes:
         value: The value that the form sends.
         text: The label that people read.
-        hint: Help for choosing, such as how many records have a word.
+        hint: Help for choosing, such as how many records have this value.
     """
 
     value: str
@@ -77,16 +77,17 @@ class OpenQuestion:
 
 @dataclass(frozen=True)
 class ColumnMapping:
-    """One column of the schema, and where the table has it.
+    """One row of a table's preview: a column of the schema, the header that it is read from, and its values.
 
     Attributes:
         column: The column's definition in the schema.
-        header: The table's own column; empty if there is none.
+        header: The header of the table's column that supplies the values; empty if there is none.
         dates: The headers of the two dates between which a duration is computed; empty for any other column.
-        state: `FITS`, `CHECK`, `IN_QUESTION` or `UNMATCHED`.
+        state: `FITS` if nothing needs doing, `CHECK` if the owner should confirm the match or the unit, `IN_QUESTION`
+            if a question about the column is open, or `UNMATCHED` if no header was found.
         why: A short reason to check the mapping, such as "a guess".
-        first: Its values in the first records, as read.
-        summary: All its values in a few words, such as "yes 99, no 97".
+        first: The column's values in the first records, as read.
+        summary: All the column's values in a few words, such as "yes 99, no 97".
         middle: The 1/6 quantile, the median and the 5/6 quantile of a numeric column.
         units: The units that the column's numbers can have. The first is assumed unless the table's owner names
             another.

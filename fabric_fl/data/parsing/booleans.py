@@ -87,7 +87,10 @@ class Meanings:
         return np.where(values == OTHER, meaning, values).astype(values.dtype)
 
     def note(self) -> str | None:
-        """Return a note on the meaning inferred for a yes-no column's one unrecognised value; None if there is none."""
+        """Return a note that tells the table's owner which meaning, yes or no, was inferred for an unexplained value.
+
+        An example is "died: 2 means yes, and 1 means no". The result is None if no meaning was inferred.
+        """
         if self.opposite is None:
             return None
         said, other = ("no", "yes") if self.opposite else ("yes", "no")

@@ -21,11 +21,11 @@ OTHER = 2
 
 
 class WordCells:
-    """Read the cells of one column of words: 1 and 0 for yes and no, a level's index for a category.
+    """Parses the cells of a yes-no or categorical column into integers: 1 for yes, 0 for no, or a level's index.
 
     Args:
         column: The column's definition in the schema.
-        missing: Folded words for a missing value. A word that the column itself defines keeps that meaning.
+        missing: Normalised texts that mean a missing value. A text that the column itself defines keeps that meaning.
         said: The meanings that the owner has given to words: 1 for yes and 0 for no, or a level's index.
     """
 
@@ -41,8 +41,9 @@ class WordCells:
     def meanings(self, cells: Iterable[object]) -> dict[str, int | None]:
         """Map each distinct normalised text in a yes-no or categorical column's cells to its integer code.
 
-        The code is 1 for yes, 0 for no, or a level's index. It is None for a missing value. An unrecognised text has a
-        negative code, or `OTHER` in a yes-no column of which the table's owner has explained another text.
+        The code is 1 for yes, 0 for no, or a level's index, and None for a missing value. An unrecognised text has a
+        negative code. But if the table's owner has said which texts of a yes-no column mean yes or no, unrecognised
+        texts have the code `OTHER` (2), because their meaning may yet be inferred.
         """
         codes = {without_zeros(word): self._known[cell] for cell in cells if (word := word_of(cell))}
         return {word: None if code == _MISSING else code for word, code in codes.items()}
@@ -103,12 +104,12 @@ def missing_words(column: Column, everywhere: Iterable[str]) -> frozenset[str]:
 
 
 def is_code(word: str) -> bool:
-    """Return whether a cell's text is an integer, such as 1 or 2, and so does not itself say which answer it codes."""
+    """Return whether a cell's text is an integer, such as 1 or 2, and not a word that says what it means."""
     return word.lstrip("-").isdecimal()
 
 
 class _CodeCache(dict[object, int]):
-    """A cache of each distinct cell's code."""
+    """A cache that maps the cells of a yes-no or categorical column to integers: 1, 0, or a level's index."""
 
     def __init__(self, words: dict[str, int], missing: frozenset[str]) -> None:
         self._words = words
@@ -124,7 +125,7 @@ class _CodeCache(dict[object, int]):
         return code
 
     def _code_of_word(self, word: str) -> int:
-        """Return the integer code of a cell's normalised text, or the sentinel for a missing or invalid value."""
+        """Encode a cell's normalised text as 1 (yes), 0 (no) or a level's index; negative if missing or invalid."""
         if not word:
             return _MISSING
         for spelled in (word, without_zeros(word), word.rstrip("."), with_ascii_digits(word)):

@@ -17,14 +17,14 @@ _MIN_PEOPLE = 10
 
 @dataclass(frozen=True)
 class Code:
-    """One code of a yes-no column, with the statistics that help to interpret it.
+    """A value of a yes-no column, such as 1 or 2, with statistics that help the owner to say whether it means yes.
 
     Attributes:
-        word: The code as the table has it.
-        count: The number of people with the code; 0 if they were not counted.
+        word: The value as the table has it.
+        count: The number of people with the value; 0 if they were not counted.
         median: Their median follow-up time; None if it is not known.
         unit: The unit of the follow-up time.
-        is_likely: Whether this is probably the code that means yes.
+        is_likely: Whether this is probably the value that means yes.
     """
 
     word: str

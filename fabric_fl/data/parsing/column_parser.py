@@ -88,7 +88,7 @@ class ColumnCandidate:
 
 
 class ColumnParser:
-    """The parser of one column, which keeps a `ColumnCandidate` for each candidate format.
+    """Parses one column of a table under every decimal mark or date order that is possible, and keeps each result.
 
     Args:
         column: The column's definition in the schema.
@@ -97,7 +97,8 @@ class ColumnParser:
         missing: Words that mean a missing value.
         options: The table's reading options.
         folder: A folder in which values are buffered; None to keep them in memory.
-        qualifiers: By kind, the position of a column that qualifies the numbers, and the owner's answer about it.
+        qualifiers: The other columns that say how to read this one's numbers. Each key says what such a column holds
+            (units, signs, or < and >), and the value is its position and the owner's answer about it.
     """
 
     def __init__(
@@ -181,7 +182,10 @@ class ColumnParser:
         return rows.column(position)
 
     def read(self, rows: RowBlock, cells: Sequence[object], readings: Sequence[str]) -> dict[str, Block]:
-        """Parse the column's cells in a block of rows once per candidate decimal mark or date order in `readings`."""
+        """Parse this column's cells in a block of rows, and return the values under each format that is still possible.
+
+        `readings` lists these formats, which are decimal marks or date orders. They are the keys of the result.
+        """
         if self.numbers is not None:
             cells = self._apply_qualifier_columns(self.numbers, rows, cells)
             seen = FirstPass.of(self._seen or [self.numbers.glance(cells)])
@@ -216,8 +220,8 @@ class ColumnParser:
     def at_fault(self, rows: RowBlock, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:
         """Return, for each row, the cell that an error message about this column should quote.
 
-        This is normally the cell in `cells`. A duration is computed from two dates, and `cells` holds its end dates; if
-        a row's start date is invalid, the start date is quoted instead.
+        This is normally the column's own cell, from the argument `cells`. For a duration that is computed from two
+        dates, it is the start date if that is invalid, and otherwise the end date.
         """
         if self._dates is None or self.place is None or block.misfits is None or SINCE not in self.place.positions:
             return cells
@@ -266,10 +270,10 @@ class ColumnParser:
         return sentence and f"{sentence}. Check that they are really in {self._unit}"
 
     def _unknown_unit(self, column: Number, numbers: NumberCells, place: Place) -> Question | None:
-        """Return a question to the table's owner if the file names a unit that cannot be converted; otherwise None.
+        """Return a question to the table's owner if this column is in a unit that cannot be converted; else None.
 
-        It asks whether the numbers can be used as they are. That is assumed by default, unless the unit certainly
-        differs from the schema's: then the table is rejected until its owner answers.
+        The question asks whether the numbers can be used without conversion. If the unit certainly differs from the
+        schema's, the table is rejected until its owner answers. Otherwise the answer is assumed to be yes.
         """
         units = numbers.units - ({""} if self._unit or not numbers.is_converted else set())
         unknown = sorted(unit for unit in units if not numbers.can_convert(unit))

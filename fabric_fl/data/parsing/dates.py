@@ -82,14 +82,14 @@ Codes = npt.NDArray[np.int64]
 
 
 class DateCells:
-    """Read a column that is the time between two dates.
+    """Parses start and end dates, and computes from them the values of a duration column, such as age.
 
     A date is stored as the number yyyymmdd, or as yymmdd if its year has two digits: the century can be decided only
     together with the other date.
 
     Args:
         column: The column's definition in the schema.
-        missing: Folded words that mean a missing value.
+        missing: Normalised texts that mean a missing value.
         headers: The headers of the start and end dates; None for a date that the schema fixes.
         options: The table's reading options.
     """
@@ -229,11 +229,11 @@ class DateCells:
 
 
 class _DateCache(dict[object, int]):
-    """A cache of each distinct cell's date code.
+    """A cache that maps date cells to integers yyyymmdd, parsed in one order of day and month.
 
     Attributes:
-        order: How day and month are read.
-        has_order: Whether another order would read one of the cells differently.
+        order: That order, such as day first.
+        has_order: Whether any cell so far had a form such as 03/04/2020, whose meaning can depend on the order.
     """
 
     def __init__(self, order: str, missing: frozenset[str], answers: Mapping[str, str], *, is_swapped: bool) -> None:
@@ -272,11 +272,11 @@ class _DateCache(dict[object, int]):
 
 
 def _order_with_points(cells: Sequence[object]) -> str:
-    """Return the order in which to parse a column's dates, given that the table's dates have the month first.
+    """Decide whether dates with points, such as 03.04.2024, have the day first in a table that has the month first.
 
-    Dates with points, such as 03.04.2024, usually have the day first even then. The result is `MONTH_FIRST`, which
-    keeps that exception, if more of them look like 30.01.2024 than like 01.30.2024. Otherwise it is `_POINTS_TOO`,
-    which reads them month first too.
+    If more of the cells look like 30.01.2024 than like 01.30.2024, the result is `MONTH_FIRST`: the order in which only
+    dates with points have the day first. Otherwise it is `_POINTS_TOO`: the order in which all dates have the month
+    first.
     """
     dotted = [match for cell in cells if (match := _YEAR_LAST.fullmatch(word_of(cell))) and match[2] == "."]
     days_first, days_second = (sum(int(match[part]) > 12 for match in dotted) for part in (1, 3))
@@ -345,6 +345,7 @@ def _valid_date_code(year: str, month: str, day: str) -> int:
 
 
 def _date_to_yyyymmdd(day: date) -> int:
+    """Return a date as an integer, such as 20240130 for 30 January 2024."""
     plain = day.date() if isinstance(day, datetime) else day
     return plain.year * 10_000 + plain.month * 100 + plain.day
 

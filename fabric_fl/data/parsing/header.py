@@ -33,12 +33,13 @@ _METADATA = re.compile(r'\{"\w+":.*\}')  # Qualtrics writes {"ImportId":"QID1"} 
 
 @dataclass(frozen=True)
 class Place:
-    """The position of one of the schema's columns in a file, and its unit there.
+    """Where a file has one of the schema's columns, and in which unit.
 
     Attributes:
-        positions: The index of its cell in a row, by role: the value, or the dates `since` and `until`.
-        unit: The unit that the header names, if the column can be converted from it.
-        other_unit: The unit or scale that the header names, if the column cannot be converted from it.
+        positions: The index of the file's column, under the key "value". A duration that is computed from dates has the
+            keys "since" and "until" instead, for the columns of its start and end dates.
+        unit: The unit that the header names, if it can be converted to the schema's unit.
+        other_unit: The unit, or scale such as "000s", that the header names, if it cannot be converted.
         unit_position: The index of the column that holds each value's unit; None if there is none.
     """
 
@@ -50,11 +51,12 @@ class Place:
 
 @dataclass(frozen=True)
 class Header:
-    """The result of matching one row to the schema's columns.
+    """Where each of a schema's columns was found in a candidate header row of a file.
 
     Attributes:
         places: The position of each matched column, by name.
-        twice: For a column that several cells match, the `--column` value that chooses each of them.
+        twice: For each schema column that several headers match, one HEADER=COLUMN text per header. The user chooses a
+            header by passing its text to `--column`.
         unused: Indices of the non-empty cells that match no column.
     """
 
@@ -400,7 +402,9 @@ def _with_replaced_rows(layout: Layout, changed: Mapping[int, Row]) -> Layout:
 
 
 def headed_layout(layouts: Sequence[Layout]) -> tuple[Layout, int]:
-    """Choose the way to split a file (`Layout`) that gives the widest header; return it and its header's row index.
+    """Choose among the ways to split a file into cells (`layouts`); return the choice and its header's row index.
+
+    The one whose header row has the most names is chosen. Splitting at spaces is the last resort.
 
     Raises:
         TableError: No row has a name above each column.
@@ -417,4 +421,5 @@ def headed_layout(layouts: Sequence[Layout]) -> tuple[Layout, int]:
 
 
 def _non_empty_cells(row: Row) -> list[object]:
+    """Return the cells of a row that are not empty or blank."""
     return [cell for cell in row if word_of(cell)]

@@ -57,7 +57,10 @@ class OtherUnit(NamedTuple):
 
 
 def unit_of_header(header: str, column: Number) -> tuple[str | None, OtherUnit | None]:
-    """Return the convertible unit that a header names for a column, and any other unit or scale that it names."""
+    """Return a pair: the unit in a header if it converts to that of `column`, and any unit or scale that does not.
+
+    Either may be None. A scale is a multiplier, as in "income (000s)".
+    """
     known = conversions(column)
     unit, bracketed = unit_in(header, known)
     own = heading(" ".join((column.name, *known)))

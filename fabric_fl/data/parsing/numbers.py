@@ -67,7 +67,7 @@ Floats = npt.NDArray[np.float64]
 
 @dataclass(frozen=True)
 class FirstPass:
-    """The result of a fast first pass over some cells.
+    """The result of a quick attempt to convert a batch of numeric cells to floats, before any careful parsing.
 
     Attributes:
         numbers: The cells' values; None unless all are empty or plain numbers with a decimal point.
@@ -89,17 +89,18 @@ class FirstPass:
 
 
 class NumberCells:
-    """Read the cells of one column of numbers.
+    """Parses the cells of a numeric column into integers: each value in the schema's unit, times 10**decimals.
 
     Args:
         column: The column's definition in the schema.
-        missing: Folded words that mean a missing value.
+        missing: Normalised texts that mean a missing value.
         unit: The unit of cells that name none.
         answers: What the table's owner has answered about this column.
 
     Attributes:
-        units: The units that cells have beside their text, in a number format or in the next column.
-        has_flags: Whether a laboratory's flag was ignored.
+        units: The units found so far in cells' number formats or in a separate column of units, and any currencies
+            found in a column without a unit.
+        has_flags: Whether a laboratory's high or low flag, as in "5.6 H", was removed from any cell.
     """
 
     def __init__(
@@ -135,10 +136,10 @@ class NumberCells:
         self.seen: list[float] = []
 
     def glance(self, cells: Sequence[object]) -> FirstPass:
-        """Try to convert a few cells to floats quickly, and note whether any contains a point or a comma.
+        """Quickly convert a batch of cells to floats, and note whether another decimal mark could give other values.
 
-        The result has no numbers if any cell needs more careful parsing; `read` then does that. This first pass is fast
-        because it runs just after the rows were read, while they are still in the CPU cache.
+        The result's `numbers` is None if any cell needs more careful parsing, which the method `read` does later. This
+        first pass is fast because it runs just after the rows were read, while they are still in the CPU cache.
         """
         if isinstance(cells, TypedCells):
             return FirstPass(self._parse_typed_cells(cells, POINT), cells.has_mark())
@@ -231,7 +232,7 @@ class NumberCells:
         return Fraction(0), Fraction(1, 1 if is_shown else 100)
 
     def _is_too_coarse_for_fractions(self) -> bool:
-        """Return whether the column is unsuited to fractions such as 0.46, so a cell "46%" must be read as 46.
+        """Return whether the schema makes this column unfit for fractions, so that "46%" is read as 46, not 0.46.
 
         That is so if the column has no unit, fewer than two decimals and a maximum above 1.
         """
@@ -253,9 +254,10 @@ class NumberCells:
         return Question.of(f"{self._column.name}:{PERCENT}", text, assumed="fraction")
 
     def read(self, cells: Sequence[object], mark: str, seen: FirstPass) -> Block:
-        """Parse numeric cells with the decimal mark `mark` into fixed-point values, with masks of invalid cells.
+        """Parse numeric cells into a `Block`: integers (value times 10**decimals) and masks of invalid cells.
 
-        `seen` is the result of the fast first pass, `glance`, over the same cells.
+        `mark` is the decimal mark. `seen` holds the floats that the method `glance` has already parsed from these
+        cells.
         """
         numbers = seen.numbers
         if seen.marked and mark == COMMA and isinstance(cells, TypedCells):
@@ -269,7 +271,7 @@ class NumberCells:
     def _ambiguous_mark_mask(self, cells: Sequence[object], mark: str) -> Mask | None:
         """Return a mask of cells such as 1,234, in which `mark` may be a decimal mark or a thousands separator.
 
-        Return None if there are none, or if another cell proves that it is the decimal mark.
+        Return None if there are no such cells, or if a cell such as 1,5 proves that `mark` is the decimal mark.
         """
         marked = [index for index, cell in enumerate(cells) if isinstance(cell, str) and mark in cell]
         doubtful = np.zeros(len(cells), np.bool_)
@@ -467,7 +469,10 @@ class NumberCells:
         return Block(self._to_integer_array(values, given & ~outside), misfits, outside)
 
     def _to_integer_array(self, values: Floats, given: Mask) -> Integers:
-        """Cast values to the column's integer type, with the missing-value sentinel where `given` is false."""
+        """Cast values to the column's integer type, and mark those outside the mask `given` as missing.
+
+        A missing value is stored as the lowest integer of that type.
+        """
         if given.all():
             return values.astype(self._type)
         return np.where(given, values, float(self._none)).astype(self._type)

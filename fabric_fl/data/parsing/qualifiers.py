@@ -27,13 +27,15 @@ _MAX_DISTINCT = 40  # A column with more distinct cells than this is no qualifie
 
 
 class Qualifiers:
-    """Watch the unused columns of a table, and ask once about each that may qualify a column of numbers.
+    """Finds columns outside the schema that say how to read a numeric column: its units, its signs, or < and >.
+
+    The table's owner is asked once about each such column, whether to apply it to the numbers.
 
     Args:
         head: The row with the columns' names, and the first rows below it.
-        header: The match of the header row to the schema.
+        header: Where each schema column was found in the header row.
         schema: The columns to read.
-        answers: What the table's owner has answered.
+        answers: The answers of the table's owner to questions about the file, by key.
     """
 
     def __init__(self, head: Sequence[Row], header: Header, schema: Schema, answers: Mapping[str, str]) -> None:
@@ -87,9 +89,9 @@ class Qualifiers:
                 del self._cells[position]
 
     def _may_qualify(self, words: set[str]) -> bool:
-        """Return whether a column with these distinct texts may say how to read the numbers of another column.
+        """Return whether a column with the distinct texts `words` may say how to read the numbers of another column.
 
-        That is so if it is still empty, or if any text is a unit, a sign such as debit or credit, or a < or >.
+        That is so if any text is a unit, a sign such as debit or credit, or a < or >, or if no text has been seen yet.
         """
         units = [unit for column, _ in self._read.values() for unit in conversions(column)]
         return not words or any(word in _SIGNS or is_unit(word) or find_unit(word, units) for word in words)

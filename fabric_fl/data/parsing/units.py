@@ -179,11 +179,13 @@ def split_ending(header: str) -> tuple[str, str | None]:
 
 
 def unit_in(header: str, units: Iterable[str]) -> tuple[str | None, str | None]:
-    """Find the unit that a header names: return (one of `units`, None), or else (None, a bracketed unit or None).
+    """Return a pair: the one of `units` that a header names, and any other unit that it names in brackets.
+
+    Each is None if there is no such unit. The second is looked for only if the first is None.
 
     Args:
-        header: As it is written in the file, such as "Body weight (lb)".
-        units: The units that are known.
+        header: The header as it is written in the file, such as "Body weight (lb)".
+        units: The units to look for.
     """
     known, bracketed, rest = list(units), [], header
     while match := _BRACKETED.fullmatch(rest):

@@ -21,7 +21,10 @@ _ENOUGH_STEPS = 100
 
 @dataclass
 class RoundingLoss:
-    """Collects the original values of the numbers that rounding changes, in steps of the schema's last decimal."""
+    """Tracks the values of a column that rounding to the schema's decimals changes, to warn if it loses too much.
+
+    The values are kept as they were before rounding, multiplied by 10**decimals.
+    """
 
     count: int = 0
     kept: list[npt.NDArray[np.float64]] = field(default_factory=list)

@@ -27,7 +27,7 @@ _MAX_LISTED = 5  # A message lists this many rows of one kind.
 
 
 class _Rows:
-    """How many rows are of one kind, and the numbers of the first ones."""
+    """A count of rows to report, such as empty or too short ones, with the row numbers of the first few."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -45,13 +45,13 @@ class _Rows:
 
 
 class RowAccount:
-    """Collect the rows that are excluded or irregular, and name them.
+    """Tracks a table's skipped or malformed rows while it is read, to report their row numbers to its owner.
 
     Args:
         above: The rows up to the header, which is the last of them.
-        first: The number of the first row.
+        first: The row number of the first row in `above`.
         records: The first rows below the header.
-        answers: What the table's owner has answered.
+        answers: The answers of the table's owner to questions about the file, by key.
     """
 
     def __init__(self, above: Sequence[Row], first: int, records: Sequence[Row], answers: Mapping[str, str]) -> None:
@@ -77,9 +77,9 @@ class RowAccount:
             self._excluded[kind].add(number)
 
     def check_quotes(self, numbers: Iterable[int], rows: Sequence[Row]) -> None:
-        """Note the CSV rows in which an unclosed quotation mark seems to have pulled the following lines into one cell.
+        """Note the CSV rows in which stray quotation marks seem to have joined several lines into one cell.
 
-        The table's owner is told of them later, because the records in those lines would be lost.
+        The table's owner is asked about them later, because the records in those lines would be lost.
         """
         for number, row in zip(numbers, rows, strict=True):
             if isinstance(row, Multiline) and (count := self._shape.count_joined_records(row, row.separator)):

@@ -48,14 +48,15 @@ Hasher = Callable[[RowBlock], Indices]
 
 
 def count_column(header: Row, records: Sequence[Row], answer: str | None) -> int | None:
-    """Return the position of the column that says for how many records each row stands; None if there is none.
+    """Return the index of the frequency column, which says how many records each row stands for; None if there is none.
 
-    Without an answer, this is a column such as `n` or `Freq` in a table that has each combination of values once.
+    It must have a header such as `n` or `Freq`. Unless the table's owner has said what a row stands for, the table must
+    also look like a frequency table, with each combination of values only once.
 
     Args:
         header: The row with the columns' names.
         records: The first rows below it, each as wide as the header.
-        answer: The table owner's answer to the question of what one row stands for.
+        answer: What the owner has said that a row stands for, "counts" for a frequency table; None if nothing was said.
 
     Raises:
         TableError: The owner has said that rows are counts, and no column has them.
@@ -84,7 +85,7 @@ def count_column(header: Row, records: Sequence[Row], answer: str | None) -> int
 
 
 def count_in(cell: object) -> int | None:
-    """Return the count in a cell; None if it is not a whole number from 0."""
+    """Return a cell as a frequency, a non-negative integer of up to 11 digits; None if it is anything else."""
     word = word_of(cell)
     return int(word) if word.isdecimal() and len(word) < 12 else None
 
@@ -96,11 +97,14 @@ def counts_question(header: str) -> Question:
 
 
 class RowGrain:
-    """Observes a table's rows as they are read, then expands counts, removes duplicates or combines visits.
+    """Finds out what one row of a table represents, and reshapes the table to one row per record.
+
+    As the table's owner chooses, it repeats rows by a frequency column, removes duplicate rows, or merges a patient's
+    visits.
 
     Args:
         row: The row with the columns' names.
-        header: The match of that row to the schema.
+        header: Where each schema column was found in that row.
         schema: The columns to read.
         options: The table's reading options, with the owner's answers.
     """

@@ -15,7 +15,12 @@ from fl_device import totals
 
 
 class Totals(totals.Totals):
-    """Find the rows of totals in a table. The arguments are those of the base class."""
+    """Finds a table's summary rows, such as one labelled "Total". It adds fast paths for cells that polars has read.
+
+    Args:
+        records: The first rows below the header, all of one width.
+        values: The normalised levels of the schema's categories, which are not taken for labels of totals.
+    """
 
     def __init__(self, records: Sequence[Row], values: Collection[str] = ()) -> None:
         super().__init__(records, is_number, values)

@@ -51,27 +51,27 @@ class Scored:
 
 @dataclass(frozen=True)
 class Comparison:
-    """The benefit of a common model for one organisation, compared with a model trained on its own data.
+    """How the federated model compares with one trained only on an organisation's data, on its held-out records.
 
     Attributes:
         task: The task's id.
-        model: The number of the common model.
+        model: The federated model's position in the task's sequence of committed models.
         records: The number of held-out records.
-        common: The performance of the common model.
-        own: The performance of the model that was trained only on the organisation's data.
+        common: The performance of the federated model.
+        own: The performance of the local model, which was trained only on the organisation's data.
         usual: The performance of the trivial baseline, which always predicts the most frequent label or the mean.
         answer: The baseline's prediction in words, such as `no`.
-        only_common: The number of records in which only the common model is right, or is closer.
-        only_own: The number of records in which only the own model is right, or is closer.
+        only_common: The number of records for which only the federated model is right, or is closer.
+        only_own: The number of records for which only the local model is right, or is closer.
         chance: The p-value: how often equally good models would differ at least this much.
-        verdict: The better model, `common` or `own`; `none` if the data do not show a difference; `few` if too few
-            records are held out.
+        verdict: `common` if the federated model is better, `own` if the local one is; `none` if the data do not show a
+            difference; `few` if too few records are held out.
         sentence: The comparison in words.
-        share: The common model's reduction of the own model's error, as a share; None if the own model has no error.
+        share: The fraction by which the federated model reduces the local model's error; None if that error is 0.
         low: The lower limit of the 95% confidence interval of `share`; negative if the error may be larger.
         high: The upper limit of that interval.
-        needed: The number of people needed to show such a difference; None if it would be too many.
-        tried: This model's position, from 1, among those that were evaluated on these records.
+        needed: The number of held-out people needed to show a difference of this size; None if it would be too many.
+        tried: How many tasks, up to and including this one, have been evaluated on these records.
     """
 
     task: str
@@ -96,7 +96,10 @@ class Comparison:
         return self.sentence
 
     def keep(self, private: Path) -> None:
-        """Save this comparison of the federated and the local model as JSON in the organisation's private folder."""
+        """Save this comparison of the federated and the local model as JSON in the organisation's private folder.
+
+        The comparison never leaves the organisation.
+        """
         write_atomically(private / self.task / _FILE, json.dumps(asdict(self), ensure_ascii=False), mode=PRIVATE)
 
     @classmethod

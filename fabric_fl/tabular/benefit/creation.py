@@ -24,9 +24,9 @@ _AGREED = ("trainers", "validators", "q", "model", "data", "max_examples", "quan
 
 
 def ensure_benefit_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
-    """Return the follow-up task that compares the common model with local ones, and create it if needed.
+    """Return the follow-up task that compares the federated model with local ones, and create it if needed.
 
-    The result is None if no such comparison is due.
+    The result is None unless `task` has ended with a model that may be compared.
 
     Args:
         ledger: The ledger, accessed as one organisation.
@@ -34,7 +34,7 @@ def ensure_benefit_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task 
         task: The finished task.
 
     Raises:
-        LedgerRefused: A different task was created under the benefit task's ID (FL-CONFLICT).
+        LedgerRefused: A different task was created under the follow-up task's ID (FL-CONFLICT).
     """
     if not _is_due(ledger, task):
         return None

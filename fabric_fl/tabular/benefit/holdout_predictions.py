@@ -31,15 +31,17 @@ _GROUP_NOUNS: Mapping[int | None, str] = {0: "patients", 1: "machines", 3: "mach
 
 @dataclass(frozen=True)
 class HoldoutPredictions:
-    """Labels and predictions for the held-out records, each `[records, outputs]`; probabilities for classes.
+    """The true labels of the held-out records, and the predictions of the federated model and two baselines.
+
+    Labels and predictions have the shape `[records, outputs]`. For classification, the predictions are probabilities.
 
     Attributes:
         truth: The labels.
-        common: The common model's predictions.
-        own: The own model's predictions.
+        common: The federated model's predictions.
+        own: The predictions of the model that was trained only on this organisation's data.
         guess: The trivial baseline's predictions: the mean label of the training records.
         classes: Whether the predictions are class probabilities.
-        people: The index of each record's patient, from 0; a separate one if the patient is not known.
+        people: The index of each record's patient, from 0. A record without a known patient has its own index.
         who: The noun for the units that `people` counts: records, patients, machines or groups.
     """
 
@@ -53,7 +55,9 @@ class HoldoutPredictions:
 
     @classmethod
     def of(cls, trainer: Trainer, task: TrainingTask, common: ModelBlob, own: ModelBlob | Ridge) -> Self:
-        """Predict a trainer's held-out records with the common model, the local model and a constant baseline.
+        """Predict a trainer's held-out records with the federated model, the local model and a constant baseline.
+
+        `common` is the federated model, and `own` the model that was trained only on this organisation's data.
 
         Raises:
             DataError: There is no holdout, or the trainer returns no predictions for it (FL-DATA-HOLDOUT).

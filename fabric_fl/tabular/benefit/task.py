@@ -50,8 +50,9 @@ def allows_benefit(task: Task) -> bool:
     """Return whether a task's settings allow a follow-up task to compare its federated model with local models.
 
     That comparison publishes held-out errors summed over all organisations. The task must use secure aggregation, and a
-    model that predicts held-out records of tables. It must not be a linked analysis, or have opted out with `worth:
-    false`. Nor may it use differential privacy, because its privacy budget would not cover the published sums.
+    model that predicts held-out records of tables. It must not be a linked analysis, and must not have opted out of the
+    comparison with `worth: false`. Nor may it use differential privacy, because its privacy budget would not cover the
+    published sums.
     """
     return (
         task.worth is None
@@ -72,7 +73,8 @@ def initial_model() -> bytes:
 def _zero_model() -> ModelBlob:
     """Return the all-zero initial model of the task that adds up the organisations' held-out prediction errors.
 
-    The model only carries numbers: each of `_COUNT` sums is split into `_WIDTH` digits, with one weight per digit.
+    The model predicts nothing. Its weights only carry the error sums, each split into digits, with one weight per
+    digit.
     """
     return ModelBlob(Tensors.in_order([("sums", np.zeros(_COUNT * _WIDTH, np.float32))]))
 
@@ -104,8 +106,9 @@ def evaluated_model(benefit_task: Task) -> int:
 def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions | None, held: Table | None) -> str:
     """Sum the federated and the local model's errors on held-out records, and save the sums for sending later.
 
-    Sums that are already saved are kept. Zeros are saved if too few held-out people can be used without revealing
-    individuals. Return a notice for the organisation's staff about unused records, or "".
+    If sums were already saved for this task, nothing is done. If too few held-out people can be used without revealing
+    individuals, zeros are saved. The result is a notice that tells the organisation's staff why records were not used,
+    or "".
 
     Args:
         private: The organisation's private folder.
@@ -142,11 +145,14 @@ def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions |
 
 
 class BenefitTrainer:
-    """The trainer of a benefit task, which sends the sums that `prepare` has stored.
+    """A trainer whose update carries the organisation's sums of held-out prediction errors; it trains nothing.
+
+    It serves the follow-up task that compares the federated model with local ones. The function `prepare` must have
+    saved the sums.
 
     Args:
-        trainer: The organisation's own trainer, which is not used.
-        private: The organisation's private folder.
+        trainer: The organisation's usual trainer, which is ignored.
+        private: The organisation's private folder, which holds the sums.
     """
 
     def __init__(self, trainer: Trainer, private: Path) -> None:
@@ -239,7 +245,10 @@ def sentence(sums: Differences, organisations: int) -> str:
 
 
 def _rows(sums: Differences) -> Iterator[Mapping[str, Any]]:
-    """Yield the mean error and the accuracy of the common model, the local models and the constant guess."""
+    """Yield one report row each for the federated model, the local models and a constant prediction.
+
+    A row has the mean squared error and the accuracy on the held-out records.
+    """
     for name, error, right in (
         ("common model", sums.common, sums.right_common),
         ("own models", sums.own, sums.right_own),

@@ -156,7 +156,10 @@ class LogTrainer:
 
 
 class ActionTable(OwnTable):
-    """A log as a table for the initial counts: one yes-no column per action, with a yes for the action taken."""
+    """Presents logged reinforcement learning transitions as a table, so that each action's uses can be counted.
+
+    The table has a row per transition and a yes-no column per action, with a yes for the action taken.
+    """
 
     def __init__(self, log: Log) -> None:
         super().__init__(log)
@@ -182,9 +185,9 @@ class ActionTable(OwnTable):
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
 
     def records(self, schema: Schema, *, held_out: bool = True) -> tuple[Table, Table | None]:
-        """Return (table, None), where the table says which action each logged transition took, for counting them.
+        """Return a table of the actions in the logged transitions, and None in place of a held-out table.
 
-        It has a row per transition and a yes-no column per action. None means that no records are held out.
+        The table has a row per transition and a yes-no column per action, so that each action's uses can be counted.
 
         Raises:
             TableError: The schema is not a list of actions, or a transition has an action that it does not define.

@@ -58,7 +58,7 @@ class Log(NamedTuple):
 
 
 def _load_npz(path: Path) -> list[Array]:
-    """Load a log's arrays (state, action, reward, next state and any end flags) from an .npz file."""
+    """Load logged transitions from an .npz file, as arrays of state, action, reward, next state and any end flags."""
     try:
         with np.load(path, allow_pickle=False) as arrays:  # a log is data, never code
             return [arrays[name] for name in Log._fields if name != "end" or name in arrays]

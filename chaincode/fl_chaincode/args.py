@@ -90,7 +90,10 @@ ledger_key = matching(_KEY, "a key of the ledger, as round/t1/00000001", "x/x")
 
 
 def _decode_integer_or_word(what: str, value: Any) -> str | int:
-    """Return a JSON value if it is an integer or 1 to 100 letters, digits, ``.``, ``_`` and ``-``; else reject it."""
+    """Return a JSON value if it is an integer or a word; otherwise reject it.
+
+    A word has 1 to 100 letters, digits, ``.``, ``_`` and ``-``, and starts with a letter or digit.
+    """
     return value if type(value) is int else _word_text(what, value)
 
 

@@ -409,12 +409,13 @@ class Settlement(Record):
 
     `share` is the round's part of the reward budget; what is not paid of it stays in escrow. `payments` has only
     amounts above 0. `scores` has every trainer whose update went into the model. Scores and metrics are the lower
-    medians of the values that the validators in `scorers` revealed.
+    medians of the values that the validators in `scorers` revealed, except that an organisation's score of its own
+    update does not count.
 
     Under the scoring rules ``merit`` and ``standing``, `scores` are derived from upper medians instead, and a masking
-    group has one score, under its first member's name. These rules add ``"grades":{msp:int}``: each contribution to the
-    task so far, where 1,000,000 is average. ``standing`` also adds ``"gain":int``, the lower median of the scorers'
-    sums over all updates. Under other rules both fields are absent.
+    group has one score, under its first member's name, or none if it is the only group in the model. These rules add
+    ``"grades":{msp:int}``: each contribution to the task so far, where 1,000,000 is average. ``standing`` also adds
+    ``"gain":int``, the lower median of the scorers' sums over all updates. Under other rules both fields are absent.
     """
 
     ABSENT = ("gain", "grades")
@@ -443,7 +444,8 @@ class Standing(Record):
     Attributes:
         credit: the sum of its scores.
         mean: the sum of the average scores of all updates in the same rounds.
-        doubt: the uncertainty of `credit`: the root sum of squares of the validators' disagreement in each round.
+        doubt: the uncertainty of `credit`: the root sum of squares of the validators' disagreement in each round. In a
+            round that did not improve the model, the absolute value of its median score is added to the disagreement.
     """
 
     PREFIX = "standing"
@@ -469,7 +471,7 @@ class Account(Value):
     model's loss. See merit_rule.py.
 
     Attributes:
-        own: the sum of its own scores.
+        own: the sum of its own scores. If the typical update also did harm, only harm beyond that counts.
         typical: the sum of the median scores of all updates, with which `own` is compared.
         doubt: the sum of the uncertainties of its own scores, estimated from how far the validators disagree.
         disagreement: the sum of the median spreads between the validators' scores of an update.

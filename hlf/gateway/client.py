@@ -41,7 +41,7 @@ class Closeable(Protocol):
 
 
 class GatewayClient:
-    """A low-level client with one method for each RPC of a peer's Gateway and Deliver services.
+    """A low-level client for a peer's Gateway and Deliver services, whose methods each call one RPC.
 
     A failed unary call raises a `GatewayError` that names the transaction.
     """

@@ -61,7 +61,7 @@ def connect(
         profile: An organisation's folder such as `.network/org1`, a profile's file, or a loaded profile.
         identity: The identity that signs requests. By default, the client identity in the profile's folder.
         sign: Signs SHA-256 digests for an identity without its private key.
-        timeouts: The timeouts for queries, endorsement, submission and commit status.
+        timeouts: The timeouts for queries, endorsement, submission, commit status and resuming event streams.
 
     Raises:
         ProfileError: A file is missing or malformed.

@@ -64,9 +64,9 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         )
 
     def stream_unary(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        """Return a callable for a client-streaming RPC on the current peer.
+        """Return a callable for a client-streaming RPC, because `grpc.Channel` requires this method.
 
-        If the call fails because that peer is unavailable, later calls go to the next peer.
+        No Gateway or Deliver RPC is of this kind, and the callable does not support one: it expects a response stream.
         """
         return self._streaming_call_with_failover(
             [channel.stream_unary(method, *args, **kwargs) for channel in self._channels]

@@ -30,7 +30,7 @@ class Gateway:
         channel: A gRPC connection to a gateway peer of the identity's own organisation.
         identity: The client's identity. It needs no private key if `sign` or offline signing is used.
         sign: Function that signs a SHA-256 digest, for keys that this process must not hold.
-        timeouts: The timeouts for queries, endorsement, submission and commit status.
+        timeouts: The timeouts for queries, endorsement, submission, commit status and resuming event streams.
         tls_client_certificate_hash: SHA-256 of the connection's TLS client certificate (DER), if it has one. Peers that
             require mutual TLS deliver blocks only to requests that include this hash.
     """

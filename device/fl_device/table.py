@@ -318,7 +318,8 @@ def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: s
     `decimal` is "point", "comma" or None.
 
     Raises:
-        DeviceError: A column's numbers are plausible whether their mark separates decimals or thousands.
+        DeviceError: The mark in a column's numbers could also separate thousands, as in "1,234", and at least one
+            number would then be within the column's range.
     """
     if decimal is not None:
         return _MARKS[decimal]

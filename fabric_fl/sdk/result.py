@@ -118,7 +118,9 @@ class Scores(PrintableTable, Mapping[str, Score]):
 
 
 class History(PrintableTable, list[dict[str, Any]]):
-    """A task's training history: a list with one dict per committed round. It prints as a table.
+    """A task's training history: a list with one dict per committed round.
+
+    It prints as a table, and can be passed to `pandas.DataFrame`.
 
     A row has `model`, `round`, `trainers` and `digest`. Once validators have measured the model, it also has:
 

@@ -373,7 +373,7 @@ def declare(
     Args:
         connection: The connection of the organisation that owns the data.
         purpose: The purpose, as tasks name it.
-        data: A table, a folder of examples packed into one file, or an .npz file with the arrays x and y.
+        data: A table, a folder that `fabric-fl data pack` wrote, or an .npz file with the arrays x and y.
         last_round: The highest round number in which any task may use the data; None for no limit.
         reading: The options for parsing the table, such as its sheet.
         private: The organisation's private folder, which holds the secret key with which the digest is computed.
@@ -469,13 +469,13 @@ def set_budget(
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> ActionResult[None]:
-    """Erase a patient from the local copies of tables that the organisation has kept from earlier analyses.
+    """Erase a patient from the table copies and record hashes that the organisation has kept from earlier analyses.
 
     The returned message does not repeat the patient's name.
 
     Args:
         ledger: The ledger, which says which tasks are running.
-        private: The organisation's private folder, in which those copies are stored.
+        private: The organisation's private folder, in which those copies and hashes are stored.
         name: The patient's name or number, as written in the column that identifies patients (the schema's `group`).
     """
     from fabric_fl.jobs.table_copies import forget_patient as forget

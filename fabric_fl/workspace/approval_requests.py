@@ -44,7 +44,7 @@ class RunInputs:
 
     Attributes:
         settings: The organisation's participant.json.
-        data: The path of a table, of a folder of examples packed into one file, or of NumPy arrays; None if devices
+        data: The path of a table, of a folder that `fabric-fl data pack` wrote, or of NumPy arrays; None if devices
             hold the data, or the organisation has none.
         holdout: A file with the held-out records, or the share to hold out.
         reading: The options for parsing the table and mapping its columns.

@@ -130,7 +130,7 @@ class Streamed:
 
 
 class StreamedFeatures:
-    """An array-like view of the features of examples on disk, which loads only the slices that are taken from it."""
+    """An array-like view of examples' features, which loads and converts only the slices that are taken from it."""
 
     def __init__(self, streamed: Streamed) -> None:
         self._streamed = streamed

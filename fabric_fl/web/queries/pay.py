@@ -86,8 +86,9 @@ class Pay:
 class SpanPart:
     """The ranges (lowest, highest) of one organisation's payments and scores over the rounds of a `PaidSpan`.
 
-    `marks` is the range of its updates' scores, and `grades` that of its cumulative ratings, both in millionths.
-    `training` and `checking` are the ranges of the tokens paid for training and for work as a validator.
+    `marks` is the range of its updates' scores, and `grades` that of its contribution so far (1,000,000 is average),
+    both in millionths. `training` and `checking` are the ranges of the tokens paid for training and for work as a
+    validator.
     """
 
     msp_id: str

@@ -104,7 +104,7 @@ def _settle(run: Run, scores: Sequence[Sequence[Measured | None]], group_size: i
 
     `scores` has the axes `[round, validator, kind of score, update]`, and is in units of the loss. There are two kinds
     of score: how much an update lowered the loss, and how much its novel component did. The novel component is what
-    remains after projecting out earlier updates, so a copied update has none.
+    remains after projecting out earlier updates and the model's weights, so a copied update has none.
     """
     members, rounds = len(run.sizes), len(scores)
     task = task_of("merit", members, rounds)

@@ -48,7 +48,8 @@ class RoundInputs:
     Attributes:
         base: Digest of the model that the updates were trained from, as the round's record states it.
         model: The last committed model, or the initial one.
-        state: The server optimiser's last committed state; None in the first round, when it is derived from `model`.
+        state: The server optimiser's last committed state; None before the first commit, when it is derived from
+            `model`.
         f: Fraction bits of the fixed-point quantisation.
         bound: The largest magnitude of a quantised value.
         server: Specification of the task's server optimiser; see `server_step`.

@@ -206,7 +206,7 @@ class StartStream:
     def state(self, step: ServerStep, offset: int, count: int) -> State:
         """Return the server optimiser's state at the start of the round, for `count` parameters from `offset`.
 
-        The arrays are float64. In the first round there is only a model file, so the optimiser `step` creates its
+        The arrays are float64. Before the first commit there is only a model file, so the optimiser `step` creates its
         initial state from the model's weights.
         """
         slots = self._read_block(offset, count)

@@ -113,8 +113,8 @@ def with_reading(command: F) -> F:
 def with_corrections(command: F) -> F:
     """Add the option `--corrections` to a command, and store its value in the command's `reading` argument.
 
-    With `--corrections wait`, an analysis uses the earlier values of records that were edited since the last analysis,
-    instead of excluding those records.
+    With `--corrections wait`, if fewer patients than the minimum cell size have an edited value in a column, an
+    analysis uses their values from the last analysis instead of excluding their records.
     """
     from dataclasses import replace
     from functools import wraps

@@ -101,9 +101,10 @@ class Announcer:
                 self._notify(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
 
     def _without_own_organisation(self, wait: Wait) -> Wait:
-        """Remove this organisation from a list of those that a task waits for, so that a job never waits for itself.
+        """Return a copy of `wait`, the list of organisations that a task waits for, without this organisation.
 
-        The result is a new `Wait`. A `Standstill`, the kind of wait that no running job can end, is returned unchanged.
+        A job thus does not report that it waits for itself. A `Standstill`, the kind of wait that no running job can
+        end, is returned unchanged.
         """
         if isinstance(wait, Standstill):  # this job cannot end it, so it concerns this organisation too
             return wait

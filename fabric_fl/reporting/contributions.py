@@ -232,7 +232,7 @@ def _mean_shares(_task: Task, settlements: Iterable[Settlement]) -> Iterator[Map
 def _trains(task: Task) -> bool:
     """Return whether a task trains a predictive model, rather than running a statistical analysis.
 
-    An analysis has no updates to score: it adds up the organisations' totals, always with secure aggregation.
+    An analysis has no contribution scores: it adds up the organisations' totals, always with secure aggregation.
     """
     return not kind_of(task.model.kind).results
 

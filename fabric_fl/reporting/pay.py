@@ -18,7 +18,7 @@ class MeritRound:
     """The intermediate values of an organisation's rating in one round, under the scoring rule named `merit`.
 
     That rule gives an update two scores: how much it lowered the loss, and how much its novel component did, which is
-    the part that earlier updates do not explain.
+    the part that neither earlier updates nor the model's weights explain.
 
     Attributes:
         new_marks: Each other validator's score for the novel component of the organisation's update.
@@ -160,8 +160,8 @@ def _by_merit(
     """Return a copy of `pay` with the round's scores and contributions, computed by the scoring rule named `merit`.
 
     That rule gives an update two scores: how much it lowered the loss, and how much its novel component did, which is
-    the part that earlier updates do not explain. `own` names the trainer or secure aggregation group whose payment is
-    explained. The round is also added to the running totals in `cumulative`.
+    the part that neither earlier updates nor the model's weights explain. `own` names the trainer or secure aggregation
+    group whose payment is explained. The round is also added to the running totals in `cumulative`.
     """
     assessed = merit_rule.assess(units, openings, cumulative.of(Merit, tuple(units)))
     cumulative.update(assessed.merits)

@@ -48,8 +48,8 @@ class Ensemble:
 
     Attributes:
         levels: Number of levels grown, over all trees.
-        splits: The split at each node, breadth first, `[trees, 2^depth - 1]`. It is 0 for none, and otherwise `1 +
-            feature * bins + last`, where `last` is the last bin that goes left.
+        splits: The split at each node, breadth first, `[trees, 2^depth - 1]`. It is 0 for none, and otherwise
+            `1 + feature * bins + last`, where `last` is the last bin that goes left.
         leaves: Leaf values in fixed point with 20 fractional bits, `[trees, 2^depth]`.
         gains: Total gain of each feature's splits, in fixed point with 6 fractional bits.
     """

@@ -43,8 +43,8 @@ class Table1Totals:
         moments: For each numeric column and group, the count, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
         counts: How many of each group have each level, `[groups, values]`; 0 for numeric columns.
         cells: For each numeric column and group, a histogram with rounded counts, `[numbers, groups, bins]`.
-        ranks: For each numeric column, the sum of ranks in each group, then the sum of all squared ranks, `[numbers,
-            groups + 1]`.
+        ranks: For each numeric column, the sum of ranks in each group, then the sum of all squared ranks,
+            `[numbers, groups + 1]`.
         edges: For each numeric column, the edges of its histogram bins, in its unit.
         are_independent: False if it is known that some patients are in more than one group.
     """

@@ -215,13 +215,20 @@ class ReadingOptions:
         def rename_keys(given: Mapping[str, T]) -> dict[str, T]:
             return {names.get(name, name): value for name, value in given.items()}
 
+        def rename_target(target: str) -> str:
+            return names.get(column_of(target), column_of(target)) + target.removeprefix(column_of(target))
+
         def key_of(key: str) -> str:
             """Return an answer's key with the column name in it replaced by the column's new name."""
             return names.get(_column_of_key(key), _column_of_key(key)) + key.removeprefix(_column_of_key(key))
 
         return replace(
             self,
-            columns={header: names.get(name, name) for header, name in self.columns.items()},
+            columns={
+                header: ",".join(map(rename_target, mapping_targets(mapping)))
+                for header, mapping in self.columns.items()
+            },
+            absent=tuple(names.get(name, name) for name in self.absent),
             units=rename_keys(self.units),
             yes=rename_keys(self.yes),
             no=rename_keys(self.no),

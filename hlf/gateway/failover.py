@@ -64,13 +64,16 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         )
 
     def stream_unary(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        """Return a callable for a client-streaming RPC, because `grpc.Channel` requires this method.
+        """Return a callable for a client-streaming RPC on the current peer, without failover.
 
-        No Gateway or Deliver RPC is of this kind, and the callable does not support one: it expects a response stream.
+        `grpc.Channel` requires this method, but no Gateway or Deliver RPC is of this kind.
         """
-        return self._streaming_call_with_failover(
-            [channel.stream_unary(method, *args, **kwargs) for channel in self._channels]
-        )
+        calls = [channel.stream_unary(method, *args, **kwargs) for channel in self._channels]
+
+        def call(requests: Any, **options: Any) -> Any:
+            return calls[self._current](requests, **options)
+
+        return call
 
     def stream_stream(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
         """Return a callable for a bidirectional RPC on the current peer.

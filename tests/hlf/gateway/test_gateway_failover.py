@@ -1,5 +1,7 @@
 """Several peers of one organisation behind one gateway."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import grpc
 import pytest
 from gateway_server import Events, Failure, GatewayServer, chaincode_events
@@ -65,6 +67,18 @@ def test_a_stream_goes_on_at_the_next_peer_where_it_broke(gateway, peers):
     with gateway.network("fl").chaincode_events("kv", start_block=0) as stream:
         assert [next(stream).transaction_id, next(stream).transaction_id] == ["a", "b"]
     assert peers[1].requests["ChaincodeEvents"][0].after_transaction_id == "a"
+
+
+def test_a_client_streaming_call_returns_the_response():
+    join = grpc.stream_unary_rpc_method_handler(lambda parts, _: b"".join(parts))
+    server = grpc.server(ThreadPoolExecutor(1), [grpc.method_handlers_generic_handler("Parts", {"Join": join})])
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    try:
+        with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
+            assert FailoverChannel([channel]).stream_unary("/Parts/Join")(iter([b"a", b"b"]), timeout=5) == b"ab"
+    finally:
+        server.stop(None)
 
 
 def test_fail_over_needs_a_peer():

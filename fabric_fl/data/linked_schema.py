@@ -276,7 +276,7 @@ def _validate_linked_schema(schema: Schema, crossing: LinkedLayout) -> None:
             raise CrossingFileError(
                 f"{name} of {owner} is a number, and a holder that invents numbers can read single people's outcomes",
                 remedy=f"Cut it into levels: `cuts: [{cuts}]`. Or write `numbers: trusted` into the task file, if all "
-                "four trust each other not to invent numbers.",
+                "parties trust each other not to invent numbers.",
             )
 
 

@@ -1,4 +1,4 @@
-"""Plot the demo's result: the birth weights that the federated model predicts, over a scatter plot of all births."""
+"""Plot the demo's result: the birth weights that the federated model predicts, over a scatter plot of the births."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def answer(me: Participant, model: CommittedModel, sites: Sequence[Site]) -> Ans
 
 
 def draw(given: Answer, file: Path) -> None:
-    """Draw every birth as a dot in its clinic's colour, and the common model as a line."""
+    """Draw each birth from week 30 on as a dot in its clinic's colour, and the common model as a line."""
     import matplotlib as mpl
 
     mpl.use("Agg")

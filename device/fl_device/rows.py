@@ -56,7 +56,7 @@ class RecordShape:
         return bool(self._numbers)
 
     def is_like_record(self, cells: Sequence[object]) -> bool:
-        """Return whether a row has enough cells for a record, and numbers in at least half of the numeric columns."""
+        """Return whether a row is long enough for a record, and fits at least half of the number and date columns."""
         numbers = sum(
             _looks_like_number_or_date(word_of(cells[position])) for position in self._numbers if position < len(cells)
         )

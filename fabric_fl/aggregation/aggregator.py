@@ -58,7 +58,7 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
         AggregationError: FL-AGGREGATE-UNAVAILABLE if files are missing or do not match their digests;
             FL-AGGREGATE-EMPTY if no update is valid, the rule needs more updates, or the rule excludes all updates;
             FL-AGGREGATE-NOT-FINITE, FL-AGGREGATE-CAPACITY, FL-AGGREGATE-STEP, FL-AGGREGATE-RULE,
-            FL-AGGREGATE-FLUSH-TO-ZERO, FL-AGGREGATE-THREADS.
+            FL-AGGREGATE-FLUSH-TO-ZERO, FL-AGGREGATE-THREADS, FL-AGGREGATE-STORAGE.
     """
     if inputs.pieces:
         return aggregate_shares(inputs, directory)

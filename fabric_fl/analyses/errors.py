@@ -1,4 +1,4 @@
-"""The error for an analysis with invalid options or an invalid committed model."""
+"""The error for an analysis that cannot be done, for example because of invalid options or too few records."""
 
 from __future__ import annotations
 

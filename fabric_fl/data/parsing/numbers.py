@@ -202,7 +202,7 @@ class NumberCells:
         return unit == "%" or find_unit(unit, self._units) is not None
 
     def _conversion(self, unit: str) -> Conversion | None:
-        """Return the offset and factor that convert `unit` to the column's unit; None if the schema has none."""
+        """Return the offset and factor that convert `unit` to the column's unit; None if they are unknown."""
         if unit not in self._conversions:
             name = find_unit(unit, self._units)
             is_percent = unit == "%" and (self._column.unit is None or PERCENT in self._answers)

@@ -1,4 +1,4 @@
-"""Describe in JSON which weights are frozen, tied or kept local in a model that users train with their own code."""
+"""The JSON description of a model that users train with their own code: tied, local and (by digest) frozen weights."""
 
 from __future__ import annotations
 

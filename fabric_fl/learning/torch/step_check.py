@@ -30,7 +30,7 @@ def require_same_training(
     """Check that the module, loss and optimizer rebuilt from a task's settings train like the user's PyTorch ones.
 
     Both sets take trial steps on made-up data, and the resulting weights are compared. The user's objects are not
-    changed.
+    changed. Nothing is compared if only adapters are trained, and only the optimizer if the module rejects such data.
 
     Args:
         net: The user's module.

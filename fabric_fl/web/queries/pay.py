@@ -119,7 +119,7 @@ class PaidSpan:
 
 
 def paid_spans(rounds: Sequence[PaidRound]) -> tuple[PaidSpan, ...]:
-    """Group consecutive rounds with the same payments into spans, the newest first."""
+    """Group consecutive rounds into spans, if each organisation's payments in them differ by at most one token."""
     spans: list[list[PaidRound]] = []
     for round_ in rounds:
         if spans and _pays_the_same(spans[-1][0], round_):
@@ -223,7 +223,10 @@ def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PA
 
 
 def _totals_by_organisation(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
-    """Return each organisation's counts of rounds, total score and total payment in a task."""
+    """Return each organisation's total score and payments in a task, and how often it took part.
+
+    The rounds for which it was selected are counted, and those in which its update was accepted, rejected or missing.
+    """
     sums = totals(task, board.rounds)
     # Validators that do not train are paid, too.
     parts = {**board.participants} | {who: _NO_PART for who in sorted(sums.training) if who not in board.participants}

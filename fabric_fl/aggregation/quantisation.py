@@ -168,7 +168,7 @@ def max_magnitude(q: Int32) -> int:
 
 
 def dequantise(total: Int64, num_examples: int, f: int) -> Float64:
-    """Convert the integer sum to the mean update, (total / num_examples) * 2^-f, correctly rounded in float64.
+    """Convert the integer sum to the mean update, (total / num_examples) * 2^-f, in float64.
 
     Dividing once by num_examples * 2^f gives the same bits and saves a pass. Nothing underflows or overflows, because a
     non-zero sum gives at least 2^-63 * 2^-52, so the power of two changes only the exponent.

@@ -233,7 +233,7 @@ class OptionalMethods(Protocol):
 
         `choose` is given all examples in order, as chunks of (features, labels), and returns a boolean mask. This
         guards against differencing attacks: if a trainer lacks this optional method, two tasks with secure aggregation
-        could differ in so few examples (fewer than ten) that comparing their results exposes these examples.
+        could differ in so few examples that comparing their results exposes these examples.
         """
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:

@@ -1,4 +1,4 @@
-"""Checkpoints that record an event listener's position, so that a restart neither repeats nor skips an event."""
+"""Checkpoints that record an event listener's position, so that after a restart it resumes where it last saved."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Rényi differential privacy (RDP) accountant for DP-SGD, in exact decimal arithmetic.
+"""The Rényi differential privacy (RDP) accountant for DP-SGD, in reproducible decimal arithmetic.
 
 A training step sums the gradients of a Poisson sample of records, each clipped to L2 norm 1, and adds Gaussian noise
 with standard deviation z. Each record is sampled with probability 1/m. The step's privacy loss is its Rényi divergence,

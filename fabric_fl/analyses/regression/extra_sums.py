@@ -149,7 +149,10 @@ class Additions:
 
     @property
     def predictions(self) -> Predictions:
-        """Return the object that computes a logistic or Poisson model's AUC, calibration and overall intercept."""
+        """Return the object that computes a logistic or Poisson model's AUC and calibration.
+
+        It also finds one intercept for all organisations, which the risk calculator needs.
+        """
         return Predictions(self.study.kind, self.state, self.study.common)
 
     def totals(self, records: Records, known: Known, fit: OwnFit | None) -> dict[str, Any]:

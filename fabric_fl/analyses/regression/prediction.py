@@ -215,7 +215,10 @@ def _two_digits(number: float) -> float:
 
 
 def auc_within(known: Known) -> Estimate | None:
-    """Return the AUC within organisations; None if too few organisations have enough pairs."""
+    """Return the area under the ROC curve (AUC), comparing only people of the same organisation, with its interval.
+
+    Return None if too few organisations have enough people with the outcome and without it.
+    """
     pairs, correct, variance = known["auc"].tolist()
     if not pairs:
         return None

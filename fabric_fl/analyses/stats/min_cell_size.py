@@ -116,9 +116,10 @@ class GroupCounts:
 
     @classmethod
     def of(cls, totals: Integers) -> GroupCounts:
-        """Decode summed group counts into group sizes and the numbers of organisations with enough people.
+        """Decode the sum of all organisations' `PeopleCounter.encoded_count`, one integer for each group of people.
 
-        `PeopleCounter.encoded_count` encodes them.
+        Each holds the group's rounded size, the number of organisations at which the group has at least half the
+        minimum cell size, and the number at which it has the full size.
         """
         numbers = totals.astype(np.int64)
         return cls(3 * (numbers % (1 << _SOME)), (numbers >> _SOME) % (1 << (_MANY - _SOME)), numbers >> _MANY)

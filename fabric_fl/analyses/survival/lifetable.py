@@ -1,4 +1,6 @@
-"""Life-table (actuarial) survival curves, with at least ten events per time step to hide individual event times.
+"""Life-table (actuarial) survival curves, with time steps that are long enough to hide individual event times.
+
+By default, a step is long enough to have as many events as the schema's minimum cell size.
 
 The first round reveals the number of events in each of 64 time intervals, rounded to base 3. From these, all
 organisations derive the same steps. The second round reveals the events and censored records in each step. A record

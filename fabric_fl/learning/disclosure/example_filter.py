@@ -1,6 +1,6 @@
 """Drop training examples so that comparing a securely aggregated task with earlier ones exposes no single record.
 
-The examples differ from each earlier task's in at least ten, or in none.
+The examples differ from each earlier task's in at least the minimum cell size (ten by default), or in none.
 
 Subtracting the sums of two masked tasks reveals the contribution of the examples in which they differ. So masked
 training (secure aggregation) uses the `DifferencingGuard`, as analyses do.

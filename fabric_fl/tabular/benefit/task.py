@@ -4,7 +4,8 @@ This is the benefit task. It has one masked round.
 
 Each organisation compares the common model with its own on held-out records. Only the sums of `Differences` leave it,
 and only their total is readable. As in analyses, the held-out patients of this task and of each earlier analysis are
-the same, or differ in at least ten: otherwise the difference of two totals would reveal single patients.
+the same, or differ in at least the minimum cell size: otherwise the difference of two totals would reveal single
+patients.
 """
 
 from __future__ import annotations

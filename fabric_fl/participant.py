@@ -552,8 +552,8 @@ class Participant:
         """Return a sentence on how much better a masked task's federated model is than locally trained models.
 
         Each organisation measures the errors of both models on its held-out records, and a follow-up task adds them up
-        by secure aggregation. The call waits up to the task's `patience_s` seconds for the other organisations. Call it
-        again to continue waiting.
+        by secure aggregation. The call waits up to the task's `patience_s` seconds for the other organisations to join.
+        Call it again to continue waiting.
 
         Args:
             task: ID of a task that has ended.

@@ -1,4 +1,4 @@
-"""Recognise tabular data (a path, DataFrame or database cursor) by its type, without importing a reader."""
+"""Recognise tabular data (a path, DataFrame or database cursor) without importing a reader."""
 
 from __future__ import annotations
 

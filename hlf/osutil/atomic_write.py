@@ -22,7 +22,7 @@ def write_atomically(path: Path, content: str | bytes, *, mode: int = 0o644, dur
         durable: Whether to sync the file and its folder, so that the write survives a power cut.
 
     Raises:
-        OSError: The file cannot be written. Its previous content is unchanged.
+        OSError: The file cannot be written or synced. It then has either its previous content or the whole new one.
     """
     temporary = path.with_name(f".{secrets.token_hex(8)}-{path.name}")
     try:

@@ -35,8 +35,8 @@ def several_rows(table: Table) -> Iterator[Question]:
 def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterator[Question]:
     """Yield questions for a table's owner if the yes-no outcome never occurs in the table, or in one category.
 
-    Once the combined counts are known, a table without any outcome raises a question only if that is unlikely to be
-    chance. Before that, every such table of at least the minimum cell size does, so that no new question arises later.
+    If the combined counts show outcomes elsewhere, a table without any raises a question only if that is unlikely to be
+    chance. Otherwise, every such table of at least the minimum cell size does, so that no new question arises later.
     """
     target = terms.schema.target
     outcome, known, occurred = capitalised(as_words(target)), table.given(target), table.values[target] == 1

@@ -309,10 +309,10 @@ class Party:
     def _compare(
         self, lists: Mapping[str, UInt64]
     ) -> Generator[Exchange, Received, tuple[dict[int, Places], list[UInt64]]]:
-        """Run the record linkage step, in which two parties match the hashed identifiers of the two other parties.
+        """Run the record linkage step, which matches the hashed identifiers of organisations that have data.
 
-        The first organisation that has data is matched against each further one. Matches are announced as positions in
-        shuffled lists, so that no organisation learns which of its records matched.
+        The first such organisation is matched against each further one, by the other two of the four parties. Matches
+        are announced as positions in shuffled lists, so that no organisation learns which of its records matched.
 
         Returns:
             The permutation that shuffles each other organisation's records, by party index, and for each further

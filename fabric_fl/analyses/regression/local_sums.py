@@ -113,7 +113,10 @@ class Fitted:
 
 
 def fitted_values(records: Records, beta: Float64, scale: Float64) -> Fitted:
-    """Return the fitted values at these coefficients, with the intercept that best fits these records."""
+    """Return the fitted values at these coefficients.
+
+    The intercept is the one that best fits these records, unless `beta` has one for all organisations.
+    """
     linear = np.concatenate([x @ beta for _, x in records.chunks(scale)] or [np.zeros(0)])
     y, offset = records.outcomes, np.log(records.time) if records.family == POISSON else np.zeros(len(linear))
     intercept = 0.0 if records.common else local_intercept(records.family, linear + offset, y)

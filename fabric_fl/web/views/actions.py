@@ -75,7 +75,7 @@ class FormFields:
         """Return a required form field as a whole number.
 
         Raises:
-            FabricFLError: The field is empty or not a whole number.
+            FabricFLError: The field is empty, or is anything but a number of up to 15 digits without a sign.
         """
         text = self.text(name)
         if not (text.isascii() and text.isdigit() and len(text) < 16):

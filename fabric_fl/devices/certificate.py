@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from hlf.certificates import alternative_name, certificate_pem, key_usage, private_key_pem
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.atomic_write import PRIVATE, read_or_create_secret, write_atomically
 
 ROOT, CERTIFICATE = "root.pem", "service.pem"
 """Each file holds a certificate together with its key, so a reader always gets a matching pair."""
@@ -55,21 +55,23 @@ def ensure_certificate(folder: Path, host: str) -> str:
 
 def _load_or_create_root(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
     """Return the device service's root CA certificate and its key, creating them on first use."""
-    file = folder / ROOT
-    if not file.exists():
-        new_key = ec.generate_private_key(ec.SECP256R1())
-        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "fabric-fl devices' root")])
-        certificate = (
-            _certificate_builder("fabric-fl devices' root", name, new_key.public_key())
-            .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-            .add_extension(key_usage(key_cert_sign=True, crl_sign=True), critical=True)
-            .sign(new_key, hashes.SHA256())
-        )
-        write_atomically(file, certificate_pem(certificate) + private_key_pem(new_key), mode=PRIVATE, durable=True)
-    content = file.read_bytes()
+    content = read_or_create_secret(folder / ROOT, _new_root)
     key = serialization.load_pem_private_key(content, None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
     return x509.load_pem_x509_certificate(content), key
+
+
+def _new_root() -> bytes:
+    """Return a new self-signed root CA certificate, followed by its key, in PEM."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "fabric-fl devices' root")])
+    certificate = (
+        _certificate_builder("fabric-fl devices' root", name, key.public_key())
+        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(key_usage(key_cert_sign=True, crl_sign=True), critical=True)
+        .sign(key, hashes.SHA256())
+    )
+    return certificate_pem(certificate) + private_key_pem(key)
 
 
 def _certificate_builder(name: str, issuer: x509.Name, key: ec.EllipticCurvePublicKey) -> x509.CertificateBuilder:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import secrets
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from hlf.osutil import portability
@@ -24,6 +26,39 @@ def write_atomically(path: Path, content: str | bytes, *, mode: int = 0o644, dur
     Raises:
         OSError: The file cannot be written or synced. It then has either its previous content or the whole new one.
     """
+    with _temporary_beside(path, content, mode, durable=durable) as temporary:
+        temporary.replace(path)
+    if durable:
+        sync(path.parent)
+
+
+def read_or_create_secret(path: Path, make: Callable[[], bytes]) -> bytes:
+    """Return the secret in a file, first creating the file durably, for its owner only, if it does not exist.
+
+    Threads and processes that create it at the same time all get the same secret, unless the file system has no hard
+    links.
+
+    Args:
+        path: The file's path. Its folder must exist.
+        make: Returns a new secret.
+
+    Raises:
+        OSError: The file cannot be read or written.
+    """
+    if not path.exists():
+        with _temporary_beside(path, make(), PRIVATE, durable=True) as temporary:
+            try:
+                os.link(temporary, path)  # Unlike renaming, this never replaces a file.
+            except OSError:
+                if not path.exists():  # a file system without links
+                    temporary.replace(path)
+        sync(path.parent)
+    return path.read_bytes()
+
+
+@contextmanager
+def _temporary_beside(path: Path, content: str | bytes, mode: int, *, durable: bool) -> Iterator[Path]:
+    """Write a temporary file in the folder of `path`, yield its path, and delete it unless it has been renamed."""
     temporary = path.with_name(f".{secrets.token_hex(8)}-{path.name}")
     try:
         descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
@@ -32,9 +67,7 @@ def write_atomically(path: Path, content: str | bytes, *, mode: int = 0o644, dur
             if durable:
                 file.flush()
                 os.fsync(file.fileno())
-        temporary.replace(path)
-        if durable:
-            sync(path.parent)
+        yield temporary
     finally:
         temporary.unlink(missing_ok=True)
 

@@ -14,7 +14,7 @@ import numpy as np
 import numpy.typing as npt
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import read_or_create_secret
 
 _BYTES = 32
 
@@ -50,8 +50,5 @@ def declaring_key(private: Path) -> bytes:
 
 def _read_or_create_key(file: Path) -> bytes:
     """Return the secret key in a hex file, first creating the file with a random key if it does not exist."""
-    if not file.exists():
-        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_atomically(file, secrets.token_hex(_BYTES), durable=True)
-        file.chmod(0o600)
-    return bytes.fromhex(file.read_text(encoding="utf-8"))
+    file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return bytes.fromhex(read_or_create_secret(file, lambda: secrets.token_hex(_BYTES).encode()).decode())

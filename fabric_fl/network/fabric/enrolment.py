@@ -21,7 +21,7 @@ from hlf.ca import CAClient, CAError
 from hlf.certificates import private_key_pem
 from hlf.identity import SigningIdentity
 from hlf.mspdir import make_private, write_msp_dir, write_private
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.atomic_write import read_or_create_secret
 
 ALL_ROLES = "trainer,validator,coordinator,auditor,admin"
 _ALREADY_REGISTERED = 74
@@ -102,10 +102,8 @@ def authority_of(authority: Authority, layout: Layout) -> profile.Authority:
 
 def secret_of(path: Path) -> str:
     """Return the secret stored in a file. On first use, create it, readable only by its owner."""
-    if not path.exists():
-        make_private(path.parent)
-        write_atomically(path, secrets.token_urlsafe(24), mode=PRIVATE)
-    return path.read_text()
+    make_private(path.parent)
+    return read_or_create_secret(path, lambda: secrets.token_urlsafe(24).encode()).decode()
 
 
 def enrol_all(authority: Authority, wanted: list[Enrolment], layout: Layout) -> None:

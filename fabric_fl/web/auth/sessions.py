@@ -11,7 +11,6 @@ import base64
 import binascii
 import datetime
 import hashlib
-import os
 import secrets
 import threading
 import time
@@ -30,6 +29,7 @@ from fabric_fl.workspace.users import CERTIFICATE, READER, Actor, Colleague, Peo
 from fl_chaincode.caller import Caller
 from hlf.identity import InvalidIdentity
 from hlf.msp import Identity, MSPManager
+from hlf.osutil.atomic_write import read_or_create_secret
 
 SESSION_SECONDS = 4 * 3600
 METRICS_TOKEN = "metrics.token"  # noqa: S105 -- a file's name
@@ -86,8 +86,9 @@ class Authenticator:
         self.organisation = organisation
         self._users = users
         self._msps = msps
-        secret = _read_or_create_secret(key, lambda: secrets.token_bytes(_KEY_BYTES))
-        self._metrics_token = _read_or_create_secret(
+        key.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        secret = read_or_create_secret(key, lambda: secrets.token_bytes(_KEY_BYTES))
+        self._metrics_token = read_or_create_secret(
             key.with_name(METRICS_TOKEN), lambda: secrets.token_urlsafe(_KEY_BYTES).encode()
         )
         self._sessions = URLSafeTimedSerializer(secret, salt=f"session of {organisation}")
@@ -345,23 +346,6 @@ class ExpiringStore:
         with self._lock:
             text, until = self._kept.pop(name, ("", 0.0))
         return text if until > time.monotonic() else None
-
-
-def _read_or_create_secret(path: Path, make: Callable[[], bytes]) -> bytes:
-    """Read a secret from a file, creating it if needed. If two processes create it at once, both get the same one."""
-    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    temporary = path.with_name(f".{secrets.token_hex(8)}-{path.name}")
-    if not path.exists():
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(make())
-        try:
-            os.link(temporary, path)
-        except FileExistsError:
-            pass
-        finally:
-            temporary.unlink()
-    return path.read_bytes()
 
 
 class EndedSessions:

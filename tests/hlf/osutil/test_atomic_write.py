@@ -1,11 +1,12 @@
 """Atomic writes: a file is replaced completely or not at all."""
 
+import errno
 import os
 import stat
 
 import pytest
 
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.atomic_write import PRIVATE, read_or_create_secret, write_atomically
 
 
 @pytest.mark.parametrize("durable", [False, True])
@@ -30,3 +31,18 @@ def test_a_failure_leaves_the_old_file_and_nothing_else(tmp_path, monkeypatch):
 
     assert path.read_bytes() == b"old"
     assert [path.name for path in tmp_path.iterdir()] == ["record.json"]
+
+
+@pytest.mark.parametrize("has_links", [True, False])
+def test_a_secret_is_created_once_and_leaves_no_other_file(tmp_path, monkeypatch, has_links):
+    def unsupported(*_paths):
+        raise OSError(errno.EPERM, "Operation not permitted")
+
+    if not has_links:
+        monkeypatch.setattr(os, "link", unsupported)
+    path = tmp_path / "key"
+
+    assert read_or_create_secret(path, lambda: b"first") == b"first"
+    assert read_or_create_secret(path, lambda: b"second") == b"first"
+    assert stat.S_IMODE(path.stat().st_mode) == PRIVATE
+    assert list(tmp_path.iterdir()) == [path]

@@ -107,6 +107,13 @@ def test_a_non_registrar_cannot_manage_others_but_may_revoke_itself(client, admi
     assert client.call(plain, "POST", "reenroll", {"certificate_request": csr("plain")}).code == 20
 
 
+def test_a_revocation_that_is_rejected_as_malformed_revokes_nothing(client, admin):
+    register(client, admin, "stays")
+    stays = client.enrolled("stays", "pw")
+    assert client.call(admin, "POST", "revoke", {"id": "stays", "gencrl": "yes"}).status == 400
+    assert client.call(stays, "POST", "reenroll", {"certificate_request": csr("stays")}).envelope["success"]
+
+
 def test_a_token_is_for_one_method_one_path_and_one_body(client, admin):
     uri, body = "/api/v1/identities/admin", b"{}"
     good = token(admin, "GET", uri, body)

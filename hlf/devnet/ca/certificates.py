@@ -63,6 +63,7 @@ def revoke(ca: FabricCA, request: Request) -> dict[str, Any]:
     ca.check_name(request)
     reason = _REASONS.get(request.text("reason").lower(), 0)
     serial, aki, id_ = _normalise_hex(request.text("serial")), _normalise_hex(request.text("aki")), request.text("id")
+    wants_crl = request.boolean("gencrl")  # Read first: a malformed request must revoke nothing.
     if serial and aki:
         revoked = _revoke_certificate_by_serial(ca, caller, serial, aki, id_, reason)
     elif id_:
@@ -72,7 +73,7 @@ def revoke(ca: FabricCA, request: Request) -> dict[str, Any]:
         raise RequestRefused(400, MISSING_REVOKE_ARGUMENTS, message)
     if revoked:
         ca.announce_revocations()
-    crl = _encode_crl(ca) if request.boolean("gencrl") and revoked else ""
+    crl = _encode_crl(ca) if wants_crl and revoked else ""
     return {"RevokedCerts": [{"Serial": each.serial, "AKI": each.aki} for each in revoked], "CRL": crl}
 
 

@@ -81,18 +81,22 @@ def _require_role(member: OrganisationContext, task: Task) -> None:
 def _require_noise(member: OrganisationContext, task: Task) -> None:
     """Raise an error if this organisation has privacy budgets, but would train in a task that none of them covers.
 
-    A budget covers a task that uses differential privacy and has the budget's purpose. A preliminary task that only
-    counts records is always allowed.
+    A budget covers a task that uses differential privacy and has the budget's purpose. The contract creates no task
+    with noise for a purpose that lacks a budget. A preliminary task that only counts records is always allowed.
     """
     if member.msp_id not in task.trainers or task.model.kind == COUNTS:
         return
     budgets = [budget.purpose for budget in member.ledger.budgets(member.msp_id)]
     if budgets and (task.privacy is None or task.purpose not in budgets):
+        advice = (
+            "An analysis cannot add noise."
+            if kind_of(task.model.kind).results
+            else "Ask the creator for `privacy` in the task's file."
+        )
         raise FabricFLError(
             f"{member.msp_id} has privacy budgets for {', '.join(budgets)}, and {task.id} trains without noise",
             code="FL-PRIVACY-NOISE",
-            remedy="Ask the creator for `privacy` in the task's file. `--without-noise` trains anyway, and no "
-            "privacy budget covers what that reveals.",
+            remedy=f"{advice} `--without-noise` takes part anyway, and no privacy budget covers what that reveals.",
         )
 
 

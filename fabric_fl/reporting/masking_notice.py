@@ -116,7 +116,8 @@ def difference(before: Task, after: Task) -> str:
 
     If `before` uses secure aggregation and the trainers differ, the notice is a warning: subtracting one task's sum of
     updates from the other's gives the total update of the trainers that are in only one of them. Otherwise it says that
-    `after` continues from the model of `before`. If `after` repeats an analysis, it says when the repetition begins.
+    `after` continues from the model of `before`, and with which trainers. If `after` repeats an analysis, it says when
+    the repetition begins.
     """
     if after.series is not None:
         return (
@@ -125,10 +126,18 @@ def difference(before: Task, after: Task) -> str:
         )
     differing = sorted(set(before.trainers) ^ set(after.trainers))
     if before.masking is None or not differing:
-        return f"{after.id} continues from the model of {before.id} with the same trainers"
+        return f"{after.id} continues from the model of {before.id} " + _change_of_trainers(before, after)
     if len(differing) == 1:
         who = called(differing[0])
         clause = f"{before.id} and {after.id} differ by " + who + " only: if the others use the same data, "
         return clause + "the sums of both together reveal the update of " + who
     differ = f"{before.id} and {after.id} differ by " + organisations(differing)
     return differ + ": together their sums reveal the total of these updates"
+
+
+def _change_of_trainers(before: Task, after: Task) -> str:
+    """Return a phrase such as "without A", which says how the trainers of `after` differ from those of `before`."""
+    added, gone = sorted(set(after.trainers) - set(before.trainers)), sorted(set(before.trainers) - set(after.trainers))
+    changes = ["with " + organisations(added) + " added"] if added else []
+    changes += ["without " + organisations(gone)] if gone else []
+    return joined(" and ", changes) if changes else "with the same trainers"

@@ -16,6 +16,7 @@ from fabric_fl.audit import replay_task
 from fabric_fl.audit.budgets import check_budgets
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.preconditions import _require_noise
 from fabric_fl.learning import ModelError
 from fabric_fl.ledger.budgets import spent_of
 from fabric_fl.reporting.budgets import meaning, privacy_sentences
@@ -85,6 +86,17 @@ def test_organisation_with_a_privacy_budget_rejects_a_task_without_noise(declare
         me.run(TASK)
     with pytest.raises(FabricFLError, match="Org1MSP trains without noise in task-1"):
         require_no_task_without_noise(ledger, "Org1MSP")
+
+
+@pytest.mark.parametrize(("kind", "can_add_noise"), [("numpy-mlp", True), ("logistic", False), ("trees", False)])
+def test_only_a_task_that_can_add_noise_is_asked_to(kind: str, can_add_noise: bool, declared: Consortium) -> None:
+    declared.create_task(rounds=1, k=3)
+    task = declared.ledgers["Org1MSP"].task(TASK)
+    task = dataclasses.replace(task, model=dataclasses.replace(task.model, kind=kind))
+    with declared.participant("Org1MSP") as me, pytest.raises(FabricFLError, match="FL-PRIVACY-NOISE") as raised:
+        _require_noise(me._member, task)
+    assert ("Ask the creator for `privacy`" in raised.value.remedy) == can_add_noise
+    assert "--without-noise" in raised.value.remedy
 
 
 def test_trainer_that_cannot_add_noise_is_rejected_by_a_task_with_noise(declared: Consortium) -> None:

@@ -138,6 +138,20 @@ def test_the_task_after_a_member_has_left_starts_from_the_newest_model(joined: C
     assert "differ by Org3MSP only" in difference(status.task, created)
 
 
+def test_the_notice_of_a_plain_tasks_continuation_says_how_the_trainers_differ(consortium: Consortium) -> None:
+    consortium.create_task()
+    before = consortium.ledgers["Org1MSP"].task(TASK)
+
+    def notice(*trainers: str) -> str:
+        after = dataclasses.replace(before, id="next", trainers=trainers)
+        return difference(before, after).removeprefix("next continues from the model of task-1 ")
+
+    assert notice("Org1MSP", "Org2MSP", "Org3MSP") == "with the same trainers"
+    assert notice("Org1MSP", "Org2MSP") == "without Org3MSP"
+    assert notice("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP") == "with Org4MSP added"
+    assert notice("Org1MSP", "Org2MSP", "Org4MSP") == "with Org4MSP added and without Org3MSP"
+
+
 def test_a_task_that_measures_a_benefit_has_no_next_task(joined: Consortium) -> None:
     status = joined.ledgers["Org1MSP"].status(TASK)
     benefit = dataclasses.replace(

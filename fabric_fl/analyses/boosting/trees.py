@@ -28,6 +28,7 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.regression.design_matrix import Float64, in_units, levels
 from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.stats.min_cell_size import of_enough_people
 from fabric_fl.data.schema import CELLS, Category, Column, Number
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
@@ -35,6 +36,8 @@ from fabric_fl.data.table import Table
 KIND = "trees"
 BITS = 20
 """The fractional bits of gradients, Hessians and leaves, which are integer multiples of 2^-20."""
+OF_PATIENTS = 2
+"""The version from which strict trees apply the minimum cell size to patients, who may have several records."""
 
 _GROWN_WIDTH = 4  # digits per number of the shared trees
 _GAIN_BITS = 6  # fewer than BITS, because gains are larger
@@ -92,7 +95,8 @@ class Trees(Study):
 
     No bin of an organisation's histogram describes fewer records than the minimum cell size. With the option `strict`,
     the default for new tasks, records form fixed groups of at least that size, which stay together in all histograms.
-    Otherwise the difference of two histograms can disclose smaller groups.
+    Otherwise the difference of two histograms can disclose smaller groups. If the schema identifies patients, the size
+    of a fixed group is its number of patients; tasks without a version `v` count its records.
     """
 
     options = COLUMNS | {
@@ -118,6 +122,8 @@ class Trees(Study):
         self.bins = options.whole("bins", 32, 3, CELLS + 1)
         self._names = options.names("columns")
         self.strict = options.flag("strict")
+        self.version = options.whole("v", 1, 1, OF_PATIENTS)
+        self._counts_patients = self.version >= OF_PATIENTS and self.strict and self.terms.schema.group is not None
 
     def _prepare(self) -> None:
         """Check the target, columns and model size, and derive the binned features and the number of rounds."""
@@ -133,6 +139,7 @@ class Trees(Study):
         )
         given = {"columns": names, "trees": self.trees, "depth": self.depth, "rate": self.rate}
         self.fields |= given | {"penalty": self.penalty, "bins": self.bins} | ({"strict": True} if self.strict else {})
+        self.fields |= {"v": self.version} if self._counts_patients else {}
         self._own: _LocalRecords | None = None
         if self.size > _MAX_MODEL_SIZE:
             raise StudyError("these trees are too large", remedy="Take fewer trees, bins or levels, or less depth.")
@@ -301,9 +308,14 @@ class Trees(Study):
         """Return the columns in which a missing value excludes a record: only the outcome."""
         return (self.target.name,)
 
-    def usable(self, table: Table) -> Table:
+    def with_outcome(self, table: Table) -> Table:
         """Return the records that have an outcome. Trees accept missing values in all other columns."""
         return table.take(table.given(self.target.name))
+
+    def usable(self, table: Table) -> Table:
+        """Return the records that have an outcome; none if they are of too few patients to form one fixed group."""
+        records = self.with_outcome(table)
+        return of_enough_people(records) if self._counts_patients else records
 
     def binned(self, table: Table) -> Integers:
         """Return the bin of each record in each feature, `[features, records]`."""
@@ -388,9 +400,9 @@ class Trees(Study):
         if self._own is None or self._own.table is not table:
             binned, outcomes = self.binned(table), self.answers(table)
             if self.strict and len(table):
-                binned, outcomes = microaggregate(
-                    binned, outcomes, self._local_feature_importance(binned, outcomes), self.terms.schema.least
-                )
+                importance = self._local_feature_importance(binned, outcomes)
+                people = table.by_group() if self._counts_patients else None
+                binned, outcomes = microaggregate(binned, outcomes, importance, self.terms.schema.least, people)
             self._own = _LocalRecords(table, binned, outcomes, np.full(len(table), self.start, np.int64))
         own, complete_trees = self._own, grown.levels // self.depth
         own.margins += self.margins(grown, own.binned, own.trees, complete_trees)

@@ -139,7 +139,8 @@ def select_records(
         )
     if begun is None:
         notices += _newcomer_warnings(task, records, read, categorical, studies)
-    held_out = None if held_out is None else study.usable(study.eligible(held_out))
+    if isinstance(study, Trees) and held_out is not None:
+        held_out = study.with_outcome(study.eligible(held_out))
     corrected = 0 if choice is None else choice.corrected
     return SelectedRecords(
         study, whole, records, held_out, read, unique, corrected, tuple(notices), has_begun is not None, patients, flow

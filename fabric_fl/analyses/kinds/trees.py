@@ -6,13 +6,14 @@ from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
 from fabric_fl._text import count_of
-from fabric_fl.analyses.boosting.trees import Trees
+from fabric_fl.analyses.boosting.trees import OF_PATIENTS, Trees
 from fabric_fl.analyses.calculator import Calculator, calculator_of
 from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, names, no_cause
 from fabric_fl.analyses.presentation import Analysis, Context, Headline, Picture
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import as_words
+from fabric_fl.data.spec import DataSpec
 
 
 class BoostedTrees(Analysis):
@@ -26,6 +27,11 @@ class BoostedTrees(Analysis):
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
         """Return `Trees`, the `Study` class that computes boosted trees, whatever the options."""
         return Trees
+
+    @classmethod
+    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
+        """Create the `Study` of a new task, whose fixed groups count patients."""
+        return Trees(kind, {"v": OF_PATIENTS, **fields}, terms)
 
     @property
     def _trees_study(self) -> Trees:

@@ -11,9 +11,12 @@ from studies import committed, counted, schema, tables_of
 
 from fabric_fl.analyses.boosting.microaggregation import groups_of
 from fabric_fl.analyses.boosting.trees import Trees
-from fabric_fl.analyses.jobs.model_kind import describe_study
-from fabric_fl.analyses.registry import analysis_of
-from fabric_fl.data import DataSpec
+from fabric_fl.analyses.jobs.model_kind import describe_study, requested_study
+from fabric_fl.analyses.jobs.trainer import SumsTrainer
+from fabric_fl.analyses.registry import analysis_of, read_study
+from fabric_fl.data import DataSpec, ReadingOptions
+from fabric_fl.data.random_rounding import keyed_uniform
+from fabric_fl.learning import NumpyTrainer
 from fabric_fl.learning.models.description import ModelRequest
 
 LEAST = 4
@@ -26,6 +29,7 @@ columns:
 target: ill
 least: {LEAST}
 """
+OF_PATIENTS = SCHEMA + "group: {name: patient}\n"
 
 
 def people(seed, count=40):
@@ -118,6 +122,52 @@ def test_microaggregation_groups_partition_the_records_with_a_minimum_size(count
     groups = [group.tolist() for group in groups_of(np.random.default_rng(1).random((count, 2)), LEAST)]
     assert sorted(chain.from_iterable(groups)) == list(range(count))
     assert all(LEAST <= len(group) < 2 * LEAST for group in groups) or count < LEAST
+
+
+def visits(patients, each):
+    """Return a table in which each patient has `each` nearly equal records."""
+    frame = people(1, patients).assign(patient=[f"P{number}" for number in range(patients)])
+    frame = frame.loc[frame.index.repeat(each)].reset_index(drop=True)
+    return frame.assign(weight=frame["age"] + frame.index % each / 10)
+
+
+def patients_in_groups(frame, **options):
+    """Return the number of patients in each set of records that the histograms of new trees cannot tell apart."""
+    (table,) = tables_of([frame], schema(OF_PATIENTS))
+    study = requested_study("trees", {"trees": 1, "bins": 32, **options}, counted([table]), 3)
+    study = read_study("trees", study.architecture, study.terms).at_home(table, keyed_uniform(b"key"))
+    study.totals(study.usable(table))
+    alike = pd.DataFrame(study._own.binned.T).assign(outcome=study._own.answers)
+    return frame["patient"].groupby([alike[column] for column in alike]).nunique().tolist()
+
+
+def test_strict_trees_reveal_no_small_group_of_patients_with_many_records():
+    sizes = patients_in_groups(visits(30, 2 * LEAST))
+    assert len(sizes) >= 4
+    assert min(sizes) >= LEAST
+
+
+def test_strict_trees_of_earlier_versions_still_group_records():
+    assert min(patients_in_groups(visits(30, 2 * LEAST), v=1)) == 1
+
+
+@pytest.mark.parametrize(("patients", "records"), [(LEAST - 1, 0), (LEAST, 20 * LEAST)])
+def test_strict_trees_need_enough_patients(patients, records, tmp_path):
+    hospital = Organisation(tmp_path, OF_PATIENTS)
+    assert len(hospital.send(visits(patients, 20), hospital.task("visits", "trees", strict=True, trees=1))) == records
+
+
+def test_strict_trees_are_tested_on_few_held_out_patients(tmp_path):
+    task = Organisation(tmp_path, OF_PATIENTS).task("visits", "trees", strict=True, trees=1)
+    own = NumpyTrainer(visits(12, 8), holdout=0.2, reading=ReadingOptions(decimal="."))
+    held_out = SumsTrainer(own, tmp_path)._selected_records(task).held_out
+    assert 0 < len(np.unique(held_out.by_group())) < LEAST
+
+
+def test_trees_name_a_version_only_if_it_has_an_effect():
+    for text, strict, named in ((OF_PATIENTS, True, True), (OF_PATIENTS, False, False), (SCHEMA, True, False)):
+        study = requested_study("trees", {"strict": strict}, DataSpec(schema(text)), 3)
+        assert ("v" in study.fields) == named
 
 
 def test_only_non_strict_trees_warn_that_single_records_can_be_revealed(tmp_path):

@@ -14,7 +14,7 @@ from fabric_fl.ledger.display_names import named
 from fabric_fl.reporting.revoked import revoked_data
 from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.notices import task_notices
-from fabric_fl.tasks.resolve import resolve, with_msp_ids
+from fabric_fl.tasks.resolve import resolve, with_msp_ids, with_original_version
 from fabric_fl.tasks.site_column_check import require_no_site_column
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Task
@@ -41,6 +41,8 @@ def create_task(
         BlobStoreError: The store cannot take the model.
     """
     draft = with_msp_ids(ledger, draft)
+    if draft.request is not None and "data" in draft.spec:
+        draft = with_original_version(draft, ledger.find_task(str(draft.spec["id"])))
     require_funds(ledger, msp_id, draft)
     # The model is stored first, so that it is available as soon as the task can be read.
     store.put(draft.initial)

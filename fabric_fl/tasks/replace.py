@@ -17,6 +17,7 @@ from fabric_fl.reporting.series_names import following_name, newest_of
 from fabric_fl.tasks.cancel import end_task
 from fabric_fl.tasks.create import create_task
 from fabric_fl.tasks.masking_check import require_no_exposed_update
+from fabric_fl.tasks.resolve import with_original_version
 from fabric_fl.tasks.site_column_check import require_no_site_column
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import counted_task
@@ -72,7 +73,7 @@ def replace_task(
             require_no_exposed_update(ledger, draft.spec)
         return Replacement(create_task(ledger, store, msp_id, draft), None)
     status = ledger.status(old.id)
-    spec = with_newest_versions(draft.spec, old)
+    spec = with_newest_versions(with_original_version(draft, old).spec, old)
     wanted = replace(specification("task", json.dumps(spec)), id=old.id, sponsor=old.sponsor)
     running = status.head.status == RUNNING
     if running and not status.cancelled and wanted == old:

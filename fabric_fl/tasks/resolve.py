@@ -13,6 +13,7 @@ from typing import Any
 from fabric_fl.data import DataSpec
 from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError
@@ -76,6 +77,26 @@ def with_msp_ids(ledger: FLLedger, draft: TaskDraft) -> TaskDraft:
     participants = ledger.participants()
     others = {folded(name) for name in named - {participant.msp_id for participant in participants}}
     return resolve(ledger, draft) if any(folded(member.name) in others for member in participants) else draft
+
+
+def with_original_version(draft: TaskDraft, existing: Task | None) -> TaskDraft:
+    """Return the draft of an analysis in the version of the task `existing`, if both have the same options and data.
+
+    An unchanged task file thus still matches its task after a release has added a version of the analysis. Any other
+    draft is returned unchanged.
+    """
+    request = draft.request
+    if (
+        existing is None
+        or request is None
+        or (existing.model.kind, existing.data) != (request.kind, draft.spec.get("data"))
+    ):
+        return draft
+    has_options = kind_of(request.kind).is_planned
+    if not has_options or not import_object(has_options)(existing, request.fields, request.terms):
+        return draft
+    model = draft.spec["model"] | {"architecture": existing.model.architecture}
+    return replace(draft, spec=draft.spec | {"model": model})
 
 
 def is_same_task(spec: Mapping[str, Any], existing: Task) -> bool:

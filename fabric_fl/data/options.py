@@ -14,6 +14,7 @@ from fabric_fl.data.words import folded, without_zeros
 T = TypeVar("T")
 
 _DATE_SUFFIXES = (".since", ".until")
+_COMMA_AFTER_DATE = re.compile(r"(?<=\.since|\.until),")  # Any other comma is part of a column's name.
 
 
 def mapping_targets(said: str) -> tuple[str, ...]:
@@ -22,7 +23,7 @@ def mapping_targets(said: str) -> tuple[str, ...]:
     This is normally one name. A date can serve several durations: "age.until,stay.since" makes it the end date of `age`
     and the start date of `stay`.
     """
-    parts = said.split(",")
+    parts = _COMMA_AFTER_DATE.split(said)
     return tuple(parts) if all(part.endswith(_DATE_SUFFIXES) for part in parts) else (said,)
 
 

@@ -123,7 +123,7 @@ class Trees(Study):
         self._names = options.names("columns")
         self.strict = options.flag("strict")
         self.version = options.whole("v", 1, 1, OF_PATIENTS)
-        self._counts_patients = self.version >= OF_PATIENTS and self.strict and self.terms.schema.group is not None
+        self.counts_patients = self.version >= OF_PATIENTS and self.strict and self.terms.schema.group is not None
 
     def _prepare(self) -> None:
         """Check the target, columns and model size, and derive the binned features and the number of rounds."""
@@ -139,7 +139,7 @@ class Trees(Study):
         )
         given = {"columns": names, "trees": self.trees, "depth": self.depth, "rate": self.rate}
         self.fields |= given | {"penalty": self.penalty, "bins": self.bins} | ({"strict": True} if self.strict else {})
-        self.fields |= {"v": self.version} if self._counts_patients else {}
+        self.fields |= {"v": self.version} if self.counts_patients else {}
         self._own: _LocalRecords | None = None
         if self.size > _MAX_MODEL_SIZE:
             raise StudyError("these trees are too large", remedy="Take fewer trees, bins or levels, or less depth.")
@@ -315,7 +315,7 @@ class Trees(Study):
     def usable(self, table: Table) -> Table:
         """Return the records that have an outcome; none if they are of too few patients to form one fixed group."""
         records = self.with_outcome(table)
-        return of_enough_people(records) if self._counts_patients else records
+        return of_enough_people(records) if self.counts_patients else records
 
     def binned(self, table: Table) -> Integers:
         """Return the bin of each record in each feature, `[features, records]`."""
@@ -401,7 +401,7 @@ class Trees(Study):
             binned, outcomes = self.binned(table), self.answers(table)
             if self.strict and len(table):
                 importance = self._local_feature_importance(binned, outcomes)
-                people = table.by_group() if self._counts_patients else None
+                people = table.by_group() if self.counts_patients else None
                 binned, outcomes = microaggregate(binned, outcomes, importance, self.terms.schema.least, people)
             self._own = _LocalRecords(table, binned, outcomes, np.full(len(table), self.start, np.int64))
         own, complete_trees = self._own, grown.levels // self.depth

@@ -137,6 +137,11 @@ def select_records(
             "The difference of two sums of these trees can reveal something about single patients. "
             "`strict: true` in the task file prevents that, but makes the trees less accurate."
         )
+    elif isinstance(study, Trees) and schema.group is not None and not study.counts_patients:
+        notices.append(
+            "These trees group records as earlier versions did, so all records of a group can be one patient's. "
+            "A new task from a task file prevents that, but makes the trees less accurate."
+        )
     if begun is None:
         notices += _newcomer_warnings(task, records, read, categorical, studies)
     if isinstance(study, Trees) and held_out is not None:

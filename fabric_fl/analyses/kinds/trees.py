@@ -62,7 +62,9 @@ class BoostedTrees(Analysis):
             f"penalty of {trees.penalty:g}."
         )
         if trees.strict:
-            yield f"Records stayed together in fixed groups of at least {self.terms.schema.least} in all histograms."
+            least = self.terms.schema.least
+            size = count_of(least, "patient") if trees.counts_patients else least
+            yield f"Records stayed together in fixed groups of at least {size} in all histograms."
 
     def limits(self, report: Report) -> Iterator[str]:
         """Yield the result's limitations: association is not causation, and people may be counted twice."""

@@ -170,6 +170,22 @@ def test_trees_name_a_version_only_if_it_has_an_effect():
         assert ("v" in study.fields) == named
 
 
+@pytest.mark.parametrize(
+    ("text", "version", "warns"), [(OF_PATIENTS, 1, True), (OF_PATIENTS, 2, False), (SCHEMA, 1, False)]
+)
+def test_strict_trees_warn_if_a_group_can_be_one_patient(text, version, warns, tmp_path):
+    hospital = Organisation(tmp_path, text)
+    task = hospital.task("visits", "trees", strict=True, trees=1, v=version)
+    notices = hospital.trainer(visits(12, 8))._selected_records(task).notices
+    assert any("can be one patient's" in sentence for sentence in notices) == warns
+
+
+@pytest.mark.parametrize(("version", "size"), [(1, "4"), (2, "4 patients")])
+def test_the_methods_say_if_the_groups_count_patients(version, size):
+    analysis = analysis_of("trees", {"strict": True, "v": version}, DataSpec(schema(OF_PATIENTS)))
+    assert f"fixed groups of at least {size} in all histograms" in " ".join(analysis.methods(None))
+
+
 def test_only_non_strict_trees_warn_that_single_records_can_be_revealed(tmp_path):
     hospital, told = Organisation(tmp_path, SCHEMA), {}
     for strict in (False, True):

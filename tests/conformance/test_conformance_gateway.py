@@ -35,7 +35,11 @@ def test_an_organisation_whose_peer_does_not_run_the_chaincode_calls_it_through_
     contract = third.network.contract(TWO)
     transaction = contract.new_proposal("Increment", key).endorse()
     assert endorsers_of(transaction) == {first.msp_id, second.msp_id}
-    assert transaction.submit().status().successful
+    status = transaction.submit().status()
+    assert status.successful
+    for other in (first, second):  # They answer the queries, and may commit later than the third.
+        with other.network.block_events(start_block=status.block_number) as blocks:
+            next(blocks)
     assert contract.evaluate("Get", key) == b"1"
     assert contract.evaluate("Caller") == third.msp_id.encode()
     with pytest.raises(EndorseError) as caught:

@@ -25,9 +25,8 @@ seven or more rounds.
 
 ## Cost by organisations
 
-The figures are the processor time of a round for each organisation, with its share of the network. The model has 0.1
-MB.
-It is trained with numpy on devnet, where at most seven organisations validate, and with Keras on Fabric.
+The figures are the processor time of a round for each organisation, with its share of the network. The model has
+0.1 MB. It is trained with numpy on devnet, where at most seven organisations validate, and with Keras on Fabric.
 
 | organisations | on devnet | on Hyperledger Fabric |
 |--:|--:|--:|

@@ -43,7 +43,8 @@ def main() -> None:
         conditions = {} if run.is_earlier else run_conditions()
         measured = measure(run, os.environ.get(FLOWER), given.before)
         report.save(given.results, run.key, {"settings": run.settings, **conditions, **measured})
-        if (others := measured["other_processor_seconds"]) > _DISTURBING * measured["processor_seconds"]:
+        others = measured["other_processor_seconds"]
+        if run.is_timed and others > _DISTURBING * measured["processor_seconds"]:
             print(
                 f"other programs took {others:.0f} s of processor time meanwhile; repeat it with --again",
                 file=sys.stderr,

@@ -51,6 +51,11 @@ class Run:
         return f"{self.name}/{self.split}/{self.seed}"
 
     @property
+    def is_timed(self) -> bool:
+        """Whether the tables show this run's time and memory, and not only its accuracy."""
+        return self.seed == SEEDS[0] and self.name in {run.name for run in COMPARISON}
+
+    @property
     def settings(self) -> dict[str, Any]:
         """The fields that affect this benchmark run's result, as a dict.
 
@@ -91,7 +96,7 @@ COMPARISON = (
 )
 
 CONVERGENCE_ROUNDS = {"dirichlet": 100, "two-classes": 70}
-"""With these, the series takes just under an hour on two cores."""
+"""With these, the series takes about 70 minutes of processor time, which two cores provide within an hour."""
 
 
 def _algorithm(name: str, label: str, split: str, rate: float, server: Any = None, **training: Any) -> Run:

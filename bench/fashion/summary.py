@@ -27,7 +27,7 @@ def compared(saved: Saved) -> dict[str, tuple[Run, Mapping[str, Any]]]:
 
     Only runs with the first seed are included, and those of fabric-fl come first.
     """
-    runs = [run for run in COMPARISON if run.seed == SEEDS[0] and run.key in saved]
+    runs = [run for run in COMPARISON if run.is_timed and run.key in saved]
     return {run.name: (run, saved[run.key]) for run in sorted(runs, key=lambda run: "fabric-fl" not in run.label)}
 
 
@@ -129,16 +129,26 @@ def convergence(saved: Saved) -> str:
 
 
 def best_settings(saved: Saved) -> str:
-    """Return advice for the manual: the most accurate algorithm on the Dirichlet split, and its task settings."""
-    finished = [(run, shares) for run, shares in converged(saved, "dirichlet") if not _has_diverged(saved[run.key])]
-    run, _ = max(finished, key=lambda each: fmean(each[1][-_LAST:]))
+    """Return advice for the manual: the most accurate algorithm on each split, with its settings for the first."""
+    ranking = _ranking(saved, "dirichlet")
+    (run, best), (_, worst) = ranking[0], ranking[-1]
     given = run.fields | {"training": run.fields["training"] | {"batch_size": BATCH_SIZE}}
     fields = (f"`{name}: {json.dumps(given[name])}`" for name in ("training", "server") if name in given)
-    return (
-        f"If your organisations have uneven shares of the classes, start with {run.label}: "
+    advice = (
+        f"If your organisations have uneven shares of all classes, start with {run.label}: "
         + " and ".join(fields).replace('"', "")
-        + ". It was the best of the algorithms [on Fashion-MNIST](measured.md#algorithms-for-uneven-organisations)."
+        + ". It was the best algorithm in one run each [on Fashion-MNIST](measured.md#algorithms-for-uneven-"
+        f"organisations), {100 * (best - worst):.1f} points ahead of the worst."
     )
+    if len(others := _ranking(saved, "two-classes")) > 1:
+        advice += f" With two classes each, {others[0][0].label} was the best and {others[-1][0].label} the worst."
+    return advice
+
+
+def _ranking(saved: Saved, split: str) -> list[tuple[Run, float]]:
+    """Return the algorithms that did not diverge on a split, best first, with their mean accuracy at the end."""
+    finished = [(run, shares) for run, shares in converged(saved, split) if not _has_diverged(saved[run.key])]
+    return sorted(((run, fmean(shares[-_LAST:])) for run, shares in finished), key=lambda each: -each[1])
 
 
 def _has_diverged(record: Mapping[str, Any]) -> bool:

@@ -54,6 +54,7 @@ def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
     assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/measured.md"]
     assert "before tuning" not in pages["docs/measured.md"]
     assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/models.md"]
+    assert "With two classes each, FedAdam was the best" in pages["docs/models.md"]
     assert sorted(path.name for path in tmp_path.glob("*.png")) == ["convergence.png", "fashion.png"]
 
 
@@ -67,6 +68,7 @@ def test_an_algorithm_is_recommended_only_after_all_have_run_and_not_if_it_diver
 
     assert "start with FedProx" in pages["docs/models.md"]
     assert "batch_size: 64" in pages["docs/models.md"]
+    assert pages["docs/models.md"].endswith("5.0 points ahead of the worst.")
     assert "two classes" not in pages["docs/measured.md"]
 
 

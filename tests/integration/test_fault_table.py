@@ -18,6 +18,7 @@ from devnet_tasks import ORGANISATIONS, Tasks, three_organisations
 from fabric_protos.common import common_pb2
 from fault_rows import FAULTS
 from fault_trial import Readings, Trial, versions
+from shared_events import shared_events
 
 from fabric_fl.aggregation import AggregationWorker
 from hlf.channel.channelconfig import ChannelConfig
@@ -32,7 +33,13 @@ pytestmark = pytest.mark.timeout(1800)  # all faults are tried in the first test
 
 @pytest.fixture(scope="module")
 def tasks() -> Iterator[Tasks]:
-    with three_organisations() as running:
+    with (
+        three_organisations() as running,
+        running.network.gateway("org1") as gateway,
+        shared_events(gateway.network(running.network.channel), running.network.chaincode) as events,
+    ):
+        for ledger in running.ledgers.values():
+            ledger._events = events  # otherwise each of 24 jobs would have its own stream of all events
         yield running
 
 

@@ -140,7 +140,7 @@ def select_records(
     elif isinstance(study, Trees) and schema.group is not None and not study.counts_patients:
         notices.append(
             "These trees group records as earlier versions did, so all records of a group can be one patient's. "
-            "A new task from a task file prevents that, but makes the trees less accurate."
+            "A task file with a new `id` prevents that, but makes the trees less accurate."
         )
     if begun is None:
         notices += _newcomer_warnings(task, records, read, categorical, studies)

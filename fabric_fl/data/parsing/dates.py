@@ -229,7 +229,7 @@ class DateCells:
 
 
 class _DateCache(dict[object, int]):
-    """A cache that maps date cells to integers yyyymmdd, parsed in one order of day and month.
+    """A cache that maps date cells to integers such as yyyymmdd, parsed in one order of day and month.
 
     Attributes:
         order: That order, such as day first.

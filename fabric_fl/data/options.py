@@ -216,17 +216,14 @@ class ReadingOptions:
         def rename_keys(given: Mapping[str, T]) -> dict[str, T]:
             return {names.get(name, name): value for name, value in given.items()}
 
-        def rename_target(target: str) -> str:
-            return names.get(column_of(target), column_of(target)) + target.removeprefix(column_of(target))
-
-        def key_of(key: str) -> str:
-            """Return an answer's key with the column name in it replaced by the column's new name."""
-            return names.get(_column_of_key(key), _column_of_key(key)) + key.removeprefix(_column_of_key(key))
+        def rename_start(text: str, column: str) -> str:
+            """Return a text that starts with a column's name, such as "age.since", with the column's new name."""
+            return names.get(column, column) + text.removeprefix(column)
 
         return replace(
             self,
             columns={
-                header: ",".join(map(rename_target, mapping_targets(mapping)))
+                header: ",".join(rename_start(target, column_of(target)) for target in mapping_targets(mapping))
                 for header, mapping in self.columns.items()
             },
             absent=tuple(names.get(name, name) for name in self.absent),
@@ -234,7 +231,7 @@ class ReadingOptions:
             yes=rename_keys(self.yes),
             no=rename_keys(self.no),
             levels=rename_keys(self.levels),
-            answers={key_of(key): answer for key, answer in self.answers.items()},
+            answers={rename_start(key, _column_of_key(key)): answer for key, answer in self.answers.items()},
         )
 
     @staticmethod

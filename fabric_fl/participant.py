@@ -16,7 +16,7 @@ import threading
 from collections.abc import Callable, Mapping
 from copy import deepcopy
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
     from fabric_fl.data import ReadingOptions
+    from fabric_fl.learning.own_code.local_metrics import LocalMetrics
     from fabric_fl.learning.own_code.site import Site
     from fabric_fl.sdk.rounds import OnRound, RoundCaller
     from fabric_fl.tabular.benefit.comparison import Comparison
@@ -668,20 +669,24 @@ class Participant:
 
         return Site(record.name, LocalMetrics(self._member.private, task, show), self._member.holdouts)
 
-    def _add_local_metrics(self, task: Task, rows: list[dict[str, Any]]) -> None:
-        """Add the metrics that the user's `fit` function logged on this computer to the rows of a task's history."""
-        if task.model.kind == TORCH or kind_of(task.model.kind).own_code:  # Only these tasks can have a `fit`.
-            from fabric_fl.learning.own_code.local_metrics import LocalMetrics
+    def _local_metrics(self, task: Task) -> LocalMetrics | None:
+        """Return the metrics that the user's `fit` has logged on this computer; None if the task can have no `fit`."""
+        if task.model.kind != TORCH and not kind_of(task.model.kind).own_code:
+            return None
+        from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 
-            LocalMetrics(self._member.private, task.id).add_to(rows)
+        return LocalMetrics(self._member.private, task.id)
 
     def _round_caller(self, task: str, on_round: OnRound) -> RoundCaller:
         """Return an object that passes each committed model of a task, with its metrics, to the callback `on_round`."""
         from fabric_fl.sdk.rounds import RoundCaller
 
+        local_metrics = cache(lambda: self._local_metrics(self.ledger.task(task)))  # The task may not exist yet.
+
         def row(number: int) -> dict[str, Any]:
             rows = [history_row(self.ledger, task, number)]
-            self._add_local_metrics(self.ledger.task(task), rows)
+            if local := local_metrics():
+                local.add_to(rows)
             return rows[0]
 
         def retried(number: int) -> dict[str, Any]:
@@ -697,7 +702,8 @@ class Participant:
         build = partial(self._module_builder(model.task), self._member.with_own_layers(model))
         if not self.has_left:
             result = self._member.outage.call_with_retry(partial(Result.read, self.ledger, model, build))
-            self._add_local_metrics(model.task, result.history)
+            if local := self._local_metrics(model.task):
+                local.add_to(result.history)
             return result
         with contextlib.suppress(GatewayError):  # Peers may refuse an organisation that was dismissed.
             return Result.read(self.ledger, model, build)

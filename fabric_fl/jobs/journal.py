@@ -166,6 +166,7 @@ class Journal:
     def __init__(self, folder: Path, task: str) -> None:
         self._folder = folder / task
         make_folder(self._folder)
+        self._masked: set[Path] | None = None  # the copies from `keep_masked`, once the folder has been searched
 
     def folder(self, round_number: int) -> Path:
         """Return the folder of one round, created when it is missing."""
@@ -249,6 +250,8 @@ class Journal:
                 kept.hardlink_to(path)
             except OSError:  # a file system without links
                 shutil.copyfile(path, kept)
+        if self._masked is not None:
+            self._masked.add(kept)
 
     def masked_path(self, round_number: int) -> Path:
         """Return the path of a round's masked update, whether or not it has been published."""
@@ -260,11 +263,14 @@ class Journal:
 
         If `base` is given, updates that were trained from the model with that digest are kept.
         """
-        for path in self._folder.glob(f"*/{_PUBLISHED}"):
+        if self._masked is None or base is None:  # A search in every round would slow a long task down.
+            self._masked = set(self._folder.glob(f"*/{_PUBLISHED}"))
+        for path in tuple(self._masked):
             fields = _read_json_object(path.with_name("update.json"))
             if base is None or fields is None or fields["base"] != base:
                 with writing(path):
                     path.unlink(missing_ok=True)
+                self._masked.remove(path)
 
     def forget_masking(self) -> None:
         """Delete this task's secure aggregation key and the local copies of its published masked updates."""

@@ -5,9 +5,9 @@ This is the one source of these numbers for commands, pages and the SDK.
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from statistics import fmean
 from typing import TYPE_CHECKING
 
 from fabric_fl.learning.registry import kind_of
@@ -220,13 +220,15 @@ def _mean_shares(_task: Task, settlements: Iterable[Settlement]) -> Iterator[Map
     A round's contributions are its scores, with negative ones set to 0, scaled to average 1. The round's payments
     follow them. Rounds without a positive score are not counted.
     """
-    shares: dict[str, list[float]] = {}
+    totals: dict[str, float] = defaultdict(float)
+    rounds: Counter[str] = Counter()
     for settlement in settlements:
         positive = {msp_id: max(0, score) for msp_id, score in settlement.scores.items()}
         if any(positive.values()):
             for msp_id, share in relative(positive).items():
-                shares.setdefault(msp_id, []).append(share)
-        yield {msp_id: fmean(values) for msp_id, values in shares.items()}
+                totals[msp_id] += share
+                rounds[msp_id] += 1
+        yield {msp_id: total / rounds[msp_id] for msp_id, total in totals.items()}
 
 
 def _trains(task: Task) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -128,7 +128,7 @@ def history_rows(ledger: FLLedger, task: str) -> list[dict[str, Any]]:
     """
     scored_rounds = ledger.scores(task).rounds
     measured = read_round_metrics(ledger, task, (scored.settlement for scored in scored_rounds if scored.settlement))
-    return rows_of(ledger, scored_rounds, ledger.models(task), measured)
+    return rows_of(ledger, scored_rounds, stored_models(ledger, task), measured)
 
 
 def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
@@ -142,6 +142,14 @@ def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
     settlements = list(ledger.records(Settlement, of_round))
     scored = ScoredRound(model.round, number, ledger.round(task, model.round).included, next(iter(settlements), None))
     return rows_of(ledger, [scored], [model], round_metrics(settlements, ledger.records(Opening, of_round)))[0]
+
+
+def stored_models(ledger: FLLedger, task: str) -> Iterator[Model]:
+    """Yield the records of a task's models as they are stored, without marks for revoked data.
+
+    `ledger.models` adds those marks, in a time that grows with the square of the number of models.
+    """
+    return ledger.records(Model, {"task": task})
 
 
 def rows_of(

@@ -17,7 +17,7 @@ from fabric_fl.ledger.display_names import distinct, listed, named
 from fabric_fl.models import CommittedModel
 from fabric_fl.notebook import plot_contributions, plot_history
 from fabric_fl.reporting.contributions import Contributions, contributions
-from fabric_fl.reporting.history import metric_text, metrics_of_row, round_metrics, rows_of
+from fabric_fl.reporting.history import metric_text, metrics_of_row, round_metrics, rows_of, stored_models
 from fabric_fl.reporting.payments import Payment, is_checking_uneven, split_payments
 from fabric_fl.reporting.score_findings import IdleRounds, score_findings
 from fabric_fl.sdk.display import PrintableTable
@@ -186,7 +186,7 @@ class Result:
         is_measured = any(settlement.metrics or settlement.scores for settlement in settled)
         openings = list(ledger.records(Opening, {"task": task.id})) if is_measured else []
         earlier = [scored for scored in rounds if scored.j <= model.number]
-        rows = rows_of(ledger, earlier, ledger.models(task.id), round_metrics(settled, openings))
+        rows = rows_of(ledger, earlier, stored_models(ledger, task.id), round_metrics(settled, openings))
         return cls(model, _read_scores(ledger, task, rounds, openings), History(rows, task), build)
 
     @classmethod

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -26,6 +26,9 @@ class LocalMetrics:
         self._path = private / task / "local-metrics.jsonl"
         self._show = show
         self._newest: dict[str, float] = {}
+        self._stored: defaultdict[int | str, dict[str, float]] = defaultdict(dict)  # by a model's number or digest
+        self._has_update = False
+        self._offset = 0  # The file has been read up to here.
 
     def log(self, number: int, /, **numbers: Any) -> None:
         """Show and store locally the training metrics that the user's `fit` passes to `job.log` for model `number`.
@@ -54,7 +57,8 @@ class LocalMetrics:
 
     def has_update(self) -> bool:
         """Return whether training has changed the weights in any round."""
-        return any("update" in entry for entry in self._read_entries())
+        self._read_new_entries()
+        return self._has_update
 
     def note_evaluation(self, digest: str, metrics: Mapping[str, float]) -> None:
         """Write to the local log the metrics that the user's `evaluate` returned for the model with this SHA-256."""
@@ -65,22 +69,29 @@ class LocalMetrics:
 
         A training metric whose name is already in use gets the prefix `train_`.
         """
-        known: defaultdict[int | str, dict[str, float]] = defaultdict(dict)
-        for entry in self._read_entries():
-            if "metrics" in entry:
-                known[entry.get("digest") or entry["model"]] |= entry["metrics"]
+        self._read_new_entries()
+        known = self._stored
         for row in rows:
             row |= {name: value for name, value in known[row["digest"]].items() if name not in row}
         taken = {"loss", "accuracy", *(name for row in rows for name in row)}
         for row in rows:
             row |= {f"train_{name}" if name in taken else name: value for name, value in known[row["model"]].items()}
 
-    def _read_entries(self) -> Iterator[dict[str, Any]]:
-        """Yield the JSON objects in the file of local metrics, skipping incomplete lines."""
-        with suppress(FileNotFoundError):
-            for line in self._path.read_bytes().splitlines():
-                with suppress(ValueError):  # A process that was killed may have left half a line.
-                    yield json.loads(line)
+    def _read_new_entries(self) -> None:
+        """Read the lines that were appended to the file since the last call, so that a long task stays quick."""
+        try:
+            with self._path.open("rb") as file:
+                file.seek(self._offset)
+                appended = file.read()
+        except FileNotFoundError:
+            return
+        self._offset += appended.rfind(b"\n") + 1  # The last line may be incomplete, so it is read again.
+        for line in appended.splitlines():
+            with suppress(ValueError):  # A process that was killed may have left half a line.
+                entry = json.loads(line)
+                self._has_update |= "update" in entry
+                if "metrics" in entry:
+                    self._stored[entry.get("digest") or entry["model"]] |= entry["metrics"]
 
     def _append_entry(self, entry: Mapping[str, Any]) -> None:
         """Append one JSON object as a line to the file of local metrics."""

@@ -1,13 +1,17 @@
 """How much of the ledger a job and its result read, as a task gets longer. The work is counted, not timed."""
 
+import json
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 from organisations import ORGANISATIONS, TASK, Consortium
 
 from fabric_fl.aggregation import AggregationWorker
+from fabric_fl.jobs.journal import Journal
+from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 from fl_chaincode import memory
 from fl_chaincode.records import Model, Opening, Round, Settlement
 
@@ -70,3 +74,42 @@ def test_a_result_reads_each_round_once(played):
     assert len(read) == ROUNDS * (2 + len(ORGANISATIONS))
     assert set(read.values()) == {1}
     assert len(played.calls) <= 10
+    assert "models:List" not in [function for _, function, _ in played.calls]  # It is quadratic after a revocation.
+
+
+def test_a_journal_searches_its_folder_for_masked_copies_only_once(tmp_path, monkeypatch):
+    def publish(journal, number):
+        journal.update_path(number).write_bytes(b"masked")
+        (journal.folder(number) / "update.json").write_text(json.dumps({"base": f"model {number}"}))
+        journal.forget_masked(f"model {number}")
+        journal.keep_masked(number)
+        return [int(path.parent.name) for path in tmp_path.rglob("masked.safetensors")]
+
+    publish(Journal(tmp_path, TASK), 1)
+    restarted = Journal(tmp_path, TASK)
+    assert publish(restarted, 2) == [2]
+    monkeypatch.setattr(Path, "glob", lambda *_: pytest.fail("the folder was searched again"))
+
+    assert [publish(restarted, number) for number in (3, 4)] == [[3], [4]]
+
+
+def test_local_metrics_are_read_once_and_a_half_written_line_is_not_lost(tmp_path, monkeypatch):
+    writer, reader, decoded = LocalMetrics(tmp_path, TASK), LocalMetrics(tmp_path, TASK), []
+    loads = json.loads
+    monkeypatch.setattr(json, "loads", lambda line: decoded.append(line) or loads(line))
+
+    def steps_of(number):
+        row = {"model": number, "digest": ""}
+        reader.add_to([row])
+        return row.get("steps")
+
+    for number in range(1, 101):
+        writer.log(number, steps=number)
+        assert steps_of(number) == number
+    assert len(decoded) <= 200
+    with (tmp_path / TASK / "local-metrics.jsonl").open("ab", buffering=0) as file:
+        file.write(b'\n{"model": 101, "met')
+        assert steps_of(101) is None
+        file.write(b'rics": {"steps": 7}}')
+
+    assert (steps_of(101), steps_of(1)) == (7, 1)

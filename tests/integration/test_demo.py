@@ -38,6 +38,10 @@ def started(home: Path, output: Path, *options: str) -> Iterator[subprocess.Pope
         finally:
             if demo.poll() is None:
                 os.killpg(demo.pid, signal.SIGTERM)
+                try:
+                    demo.communicate(timeout=30)
+                except subprocess.TimeoutExpired:
+                    os.killpg(demo.pid, signal.SIGKILL)  # The network's watchdog then ends the network.
 
 
 def processes_about(home: Path) -> list[str]:
@@ -137,3 +141,33 @@ def test_a_demo_that_is_interrupted_leaves_no_process_behind(
     # before Python has read the program's first line there is nobody yet to end it in order, and nothing to end
     assert demo.returncode in (130, -signal.SIGINT), printed
     assert processes_about(home) == []
+
+
+SWALLOWING = """
+import signal
+try:
+    signal.raise_signal(signal.SIGINT)
+    print("imported")
+except BaseException:
+    print("swallowed")
+"""
+IMPORTING = """
+import time
+from demo import interrupt
+interrupt.listen()
+try:
+    import swallowing
+    time.sleep(60)
+except KeyboardInterrupt:
+    time.sleep(0.2)
+    print("interrupted once")
+"""
+
+
+def test_ctrl_c_during_an_import_takes_effect_after_it(tmp_path: Path) -> None:
+    (tmp_path / "swallowing.py").write_text(SWALLOWING)
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(ROOT), str(tmp_path)])}
+
+    printed = subprocess.check_output([sys.executable, "-c", IMPORTING], env=environment, text=True, timeout=120)
+
+    assert printed.splitlines() == ["imported", "interrupted once"]

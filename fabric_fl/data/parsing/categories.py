@@ -125,7 +125,10 @@ class _CodeCache(dict[object, int]):
         return code
 
     def _code_of_word(self, word: str) -> int:
-        """Encode a cell's normalised text as 1 (yes), 0 (no) or a level's index; negative if missing or invalid."""
+        """Encode a cell's normalised text as 1 (yes), 0 (no) or a level's index; negative if it is missing.
+
+        An unknown text gets the code of the wildcard `*` if there is one, and otherwise a negative code.
+        """
         if not word:
             return _MISSING
         for spelled in (word, without_zeros(word), word.rstrip("."), with_ascii_digits(word)):

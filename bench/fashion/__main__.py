@@ -12,11 +12,12 @@ from pathlib import Path
 from bench.fashion import data, report
 from bench.fashion.meter import can_confine_to_loopback, measure
 from bench.fashion.runs import SERIES, Run
+from bench.fashion.summary import Saved
 from bench.growth import has_fabric
 from bench.masking import FLOWER
 from bench.results import run_conditions
 
-_SIZES = ("rounds", "organisations", "images", "folder")
+_SIZES = ("rounds", "organisations", "images", "folder", "times")
 _DISTURBING = 0.1
 
 
@@ -31,25 +32,35 @@ def main() -> None:
     if unknown := set(given.only) - (names := {run.name for run in runs}):
         parser.error(f"no such run: {', '.join(sorted(unknown))}; there are {', '.join(sorted(names))}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Clean up as after Ctrl-C.
+    chosen = [run for run in runs if not given.report and _is_chosen(run, given) and _can_run(run, given.before)]
     saved = report.read(given.results)
-    for run in runs:
-        is_saved = saved.get(run.key, {}).get("settings") == run.settings
-        if given.report or not _is_chosen(run, given) or (is_saved and not given.again):
-            continue
-        if lacking := _lacking(run, given.before):
-            print(f"skipping {run.key}: {lacking}", file=sys.stderr)
-            continue
-        print(f"measuring {run.key} …", file=sys.stderr, flush=True)
-        conditions = {} if run.is_earlier else run_conditions()
-        measured = measure(run, os.environ.get(FLOWER), given.before)
-        report.save(given.results, run.key, {"settings": run.settings, **conditions, **measured})
-        others = measured["other_processor_seconds"]
-        if run.is_timed and others > _DISTURBING * measured["processor_seconds"]:
-            print(
-                f"other programs took {others:.0f} s of processor time meanwhile; repeat it with --again",
-                file=sys.stderr,
-            )
+    done = {run.key: 0 if given.again else _times_saved(run, saved) for run in chosen}
+    for turn in range(max((run.times for run in chosen), default=0)):  # In turns, because a machine's speed drifts.
+        for run in chosen:
+            if done[run.key] <= turn < run.times:
+                _measure_and_save(run, turn, given.results, given.before)
     print(report.write(given.results))
+
+
+def _times_saved(run: Run, saved: Saved) -> int:
+    """Return how many measurements of a benchmark run are saved with its current settings."""
+    record = saved.get(run.key, {})
+    return len(record["seconds"]) if record.get("settings") == run.settings else 0
+
+
+def _measure_and_save(run: Run, turn: int, file: Path, before: Path | None) -> None:
+    """Measure a benchmark run once, and save the figures after those of its earlier turns."""
+    print(f"measuring {run.key}, {turn + 1} of {run.times} …", file=sys.stderr, flush=True)
+    conditions = {} if run.is_earlier else run_conditions()
+    measured = measure(run, os.environ.get(FLOWER), before)
+    accuracy, earlier = measured.pop("accuracy"), report.read(file).get(run.key, {})
+    figures = {name: [*earlier.get(name, [])[:turn], value] for name, value in measured.items()}
+    report.save(file, run.key, {"settings": run.settings, **conditions, **figures, "accuracy": accuracy})
+    others = measured["other_processor_seconds"]
+    if run.is_timed and others > _DISTURBING * measured["processor_seconds"]:
+        print(
+            f"other programs took {others:.0f} s of processor time meanwhile; repeat it with --again", file=sys.stderr
+        )
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -73,6 +84,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--rounds", type=int, help="for a trial")
     add("--organisations", type=int, help="for a trial")
     add("--images", type=int, help="for a trial: use only so many of the training images")
+    add("--times", type=int, help="for a trial: measure each run this many times")
     add("--folder", type=lambda path: str(_absolute(path)), help=f"for a trial: instead of {data.FOLDER}")
     return parser
 
@@ -87,6 +99,13 @@ def _is_chosen(run: Run, given: argparse.Namespace) -> bool:
     return (
         run.name in (given.only or [run.name]) and given.seed in (None, run.seed) and given.split in (None, run.split)
     )
+
+
+def _can_run(run: Run, before: Path | None) -> bool:
+    """Return whether a benchmark run has its prerequisites, and otherwise print which one is missing."""
+    if lacking := _lacking(run, before):
+        print(f"skipping {run.key}: {lacking}", file=sys.stderr)
+    return not lacking
 
 
 def _lacking(run: Run, before: Path | None) -> str | None:

@@ -29,6 +29,7 @@ class Run:
         is_earlier: Whether fabric-fl is imported from a checkout of an earlier version.
         seed: Determines the split, the first weights and the order of the images.
         images: How many of the training images are used.
+        times: How often the run is measured. Tables show the medians.
     """
 
     name: str
@@ -44,6 +45,7 @@ class Run:
     organisations: int = 10
     images: int = 60_000
     folder: str = str(data.FOLDER)
+    times: int = 1
 
     @property
     def key(self) -> str:
@@ -61,7 +63,7 @@ class Run:
 
         They are saved with the result, so that a result that was measured with other settings is measured again.
         """
-        return {name: value for name, value in asdict(self).items() if name not in ("name", "label", "folder")}
+        return {name: value for name, value in asdict(self).items() if name not in ("name", "label", "folder", "times")}
 
     def to_environment(self) -> dict[str, str]:
         """Return the environment variable FASHION_RUN, with this benchmark run's settings as JSON."""
@@ -79,20 +81,20 @@ class Run:
         return data.organisations(Examples(x, y), parts)
 
 
-_FABRIC_FL = Run("fabric-fl", "fabric-fl, with scores")
-_TFF = Run("tff", "TensorFlow Federated's simulation", "tff")
+_FABRIC_FL = Run("fabric-fl", "fabric-fl, with scores", times=3)
+_TFF = Run("tff", "TensorFlow Federated's simulation", "tff", times=3)
 COMPARISON = (
     _FABRIC_FL,
     _TFF,
-    Run("flower", "Flower's simulation", "flower"),
-    Run("steps", "bare training steps", "steps"),
-    Run("before", "fabric-fl before tuning, with scores", is_earlier=True),
+    Run("flower", "Flower's simulation", "flower", times=3),
+    Run("steps", "bare training steps", "steps", times=3),
+    Run("before", "fabric-fl before tuning, with scores", is_earlier=True, times=3),
     Run("in-process", 'fabric-fl, with scores and `path="in-process"`', options={"path": "in-process"}),
     Run("masked", "fabric-fl, masked", fields={"masking": {"groups": 1}}),
     Run("own-code", "fabric-fl, with scores and your own `fit`", "own-code"),
     Run("fabric", "fabric-fl, with scores, on Hyperledger Fabric", engine="fabric"),
     Run("keras", "Keras, with all images in one place", "pooled"),
-    *(replace(run, seed=seed) for seed in SEEDS[1:] for run in (_FABRIC_FL, _TFF)),
+    *(replace(run, seed=seed, times=1) for seed in SEEDS[1:] for run in (_FABRIC_FL, _TFF)),
 )
 
 CONVERGENCE_ROUNDS = {"dirichlet": 100, "two-classes": 70}

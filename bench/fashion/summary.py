@@ -7,17 +7,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from statistics import fmean
+from statistics import fmean, median
 from typing import Any
 
 from bench.fashion.data import BATCH_SIZE
 from bench.fashion.runs import COMPARISON, CONVERGENCE, SEEDS, Run
 
 Saved = Mapping[str, Mapping[str, Any]]
-"""Each run's measurements, by its key."""
+"""Each run's results, by its key. Times and memory are lists, with an item for each time that it was measured."""
 
 SPLIT_NAMES = {"dirichlet": "uneven shares of all classes", "two-classes": "two classes each"}
 _LAST = 5  # Accuracy varies from round to round, so convergence is judged by the mean of so many.
+_COSTS = ("seconds", "processor_seconds", "megabytes")
 _FOR_DEVELOPERS = ("steps", "before")
 _TIME_TARGETS = {"steps": 1.15, "tff": 0.4, "flower": 0.7}
 
@@ -25,10 +26,13 @@ _TIME_TARGETS = {"steps": 1.15, "tff": 0.4, "flower": 0.7}
 def compared(saved: Saved) -> dict[str, tuple[Run, Mapping[str, Any]]]:
     """Return the settings and saved results of each run in the comparison of frameworks, by the run's name.
 
-    Only runs with the first seed are included, and those of fabric-fl come first.
+    Times and memory are medians. Only runs with the first seed are included, and those of fabric-fl come first.
     """
     runs = [run for run in COMPARISON if run.is_timed and run.key in saved]
-    return {run.name: (run, saved[run.key]) for run in sorted(runs, key=lambda run: "fabric-fl" not in run.label)}
+    return {
+        run.name: (run, {**saved[run.key], **{cost: median(saved[run.key][cost]) for cost in _COSTS}})
+        for run in sorted(runs, key=lambda run: "fabric-fl" not in run.label)
+    }
 
 
 def has_comparison(saved: Saved) -> bool:
@@ -78,7 +82,7 @@ def comparison(saved: Saved, *, for_users: bool) -> str:
         (
             run.label,
             f"{record['accuracy'][-1]:.1%}" if record["accuracy"] else "",
-            f"{record['seconds']:.0f} s",
+            _duration(saved[run.key]["seconds"]),
             f"{record['megabytes'] / 1000:.1f} GB" if record["accuracy"] else "",
             *([] if for_users else [f"{record['processor_seconds']:.0f} s" if record["accuracy"] else ""]),
         )
@@ -154,6 +158,11 @@ def _ranking(saved: Saved, split: str) -> list[tuple[Run, float]]:
 def _has_diverged(record: Mapping[str, Any]) -> bool:
     """Return whether a saved benchmark run has fewer models than planned rounds, because training diverged."""
     return len(record["accuracy"]) < record["settings"]["rounds"]
+
+
+def _duration(seconds: Sequence[float]) -> str:
+    """Return the median of a run's durations as text, with their range if there are several: "9 s (8 to 12)"."""
+    return f"{median(seconds):.0f} s" + (f" ({min(seconds):.0f} to {max(seconds):.0f})" if len(seconds) > 1 else "")
 
 
 def _outcome(record: Mapping[str, Any]) -> str:

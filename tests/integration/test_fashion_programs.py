@@ -39,7 +39,7 @@ def folder(tmp_path):
 def test_a_run_is_measured_once_and_saved(folder):
     names = ["fabric-fl", *(["tff", "steps", "masked", "own-code", "keras"] if SOAKING else [])]
     command = [sys.executable, "-m", "bench.fashion", "--only", *names, "--seed", "0", "--rounds", "2"]
-    command += ["--organisations", "3", "--folder", str(folder), "--results", str(folder / "runs.json")]
+    command += ["--organisations", "3", "--times", "1", "--folder", str(folder), "--results", str(folder / "runs.json")]
 
     first, second = (subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False) for _ in range(2))
 
@@ -48,7 +48,7 @@ def test_a_run_is_measured_once_and_saved(folder):
     assert "| fabric-fl, with scores |" in second.stdout
     saved = json.loads((folder / "runs.json").read_text())["fabric-fl/dirichlet/0"]
     assert len(saved["accuracy"]) == 2
-    assert saved["megabytes"] > 200  # TensorFlow alone takes that much.
+    assert saved["megabytes"][0] > 200  # TensorFlow alone takes that much.
 
 
 @pytest.mark.parametrize("has_package", [True, False])

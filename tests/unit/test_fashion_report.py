@@ -34,12 +34,12 @@ def test_the_pages_show_the_saved_runs_and_these_have_the_current_settings():
 
 def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
     file = tmp_path / "runs.json"
-    seconds = {"fabric-fl": 60, "steps": 40, "tff": 200, "flower": 80}
+    seconds = {"fabric-fl": [90, 55, 60], "steps": [40], "tff": [200], "flower": [80]}
     last = {"fedadam": 0.88, "pooled": 0.7, "tff": 0.83}
     for run in (*COMPARISON, *CONVERGENCE):
         best = 0.9 if run.name == "pooled" else 0.5
         accuracy = [] if run.name == "steps" else [best] * 5 + [last.get(run.name, 0.8 + run.seed / 100)] * 5
-        measured = {"seconds": seconds.get(run.name, 70), "processor_seconds": 99, "megabytes": 1200}
+        measured = {"seconds": seconds.get(run.name, [70]), "processor_seconds": [99], "megabytes": [1200]}
         rounds = 11 if run.key == "scaffold/two-classes/0" else 10
         report.save(file, run.key, measured | {"accuracy": accuracy, "settings": {"rounds": rounds}})
 
@@ -49,6 +49,7 @@ def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
     assert "Federated's simulation | 0.30 | ≤ 0.4 | holds |" in printed
     assert "fabric-fl reaches 80.0% in 60 s" in pages["README.md"]
     assert "| Flower's simulation | 80.0% | 80 s | 1.2 GB |" in pages["docs/measured.md"]
+    assert "| fabric-fl, with scores | 80.0% | 60 s (55 to 90) | 1.2 GB |" in pages["docs/measured.md"]
     assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measured.md"]
     assert "five epochs in a row reach 90.0%" in pages["docs/measured.md"]
     assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/measured.md"]
@@ -86,3 +87,32 @@ def test_flower_is_skipped_where_it_cannot_be_confined_to_loopback(has_unshare, 
     command.main()
 
     assert "skipping flower/dirichlet/0: Ray runs only in a network namespace" in capsys.readouterr().err
+
+
+def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, monkeypatch):
+    file, measured = tmp_path / "runs.json", []
+
+    def measure(run, *_):
+        if len(measured) == 3:
+            measured.append("interrupted")
+            raise KeyboardInterrupt
+        measured.append(run.name)
+        costs = dict.fromkeys(("seconds", "processor_seconds", "megabytes"), len(measured))
+        return costs | {"other_processor_seconds": 0, "accuracy": [0.5]}
+
+    monkeypatch.setattr(command.signal, "signal", lambda *_: None)
+    monkeypatch.setattr(command, "measure", measure)
+    monkeypatch.setattr(command, "run_conditions", dict)
+    arguments = ["fashion", "--only", "fabric-fl", "steps", "masked", "--seed", "0", "--results", str(file)]
+    monkeypatch.setattr(sys, "argv", arguments)
+    with pytest.raises(KeyboardInterrupt):
+        command.main()
+    command.main()
+
+    assert measured == ["fabric-fl", "steps", "masked", "interrupted", *["fabric-fl", "steps"] * 2]
+    assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [1, 5, 7]
+
+    monkeypatch.setattr(sys, "argv", [*arguments, "--again", "--times", "1"])
+    command.main()
+
+    assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [9]

@@ -93,7 +93,7 @@ COMPARISON = (
     Run("masked", "fabric-fl, masked", fields={"masking": {"groups": 1}}),
     Run("own-code", "fabric-fl, with scores and your own `fit`", "own-code"),
     Run("fabric", "fabric-fl, with scores, on Hyperledger Fabric", engine="fabric"),
-    Run("keras", "Keras, with all images in one place", "pooled"),
+    Run("keras", "Keras, with all images in one place", "pooled", times=3),
     *(replace(run, seed=seed, times=1) for seed in SEEDS[1:] for run in (_FABRIC_FL, _TFF)),
 )
 

@@ -86,7 +86,8 @@ def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
             unsettled = {committed.round.number for committed in status.unsettled}
             # as the status has it, which was read first: what ends after it is shown once more
             final = status.round.number if status.round.final else status.round.number - 1
-            for each in progress(ledger, task, leave_out=over):
+            for number in sorted(set(range(1, status.round.number + 1)) - over):
+                each = _read_one_round(ledger, task, number)
                 if shown.get(each.round) != each:
                     shown[each.round] = each
                     yield each
@@ -95,6 +96,13 @@ def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
             if status.finished and not unsettled:
                 return
             next(happened, None)
+
+
+def _read_one_round(ledger: FLLedger, task: str, number: int) -> RoundProgress:
+    """Return one round's progress, without reading the task's other rounds."""
+    round_ = ledger.round(task, number)
+    settled = ledger.records(Settlement, {"task": task, "round": number}) if round_.status == COMMITTED else iter(())
+    return _read_round_progress(ledger, round_, next(settled, None))
 
 
 def _read_round_progress(ledger: FLLedger, round_: Round, settlement: Settlement | None) -> RoundProgress:

@@ -12,6 +12,7 @@ from organisations import ORGANISATIONS, TASK, Consortium
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.jobs.journal import Journal
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
+from fabric_fl.reporting.progress import progress, watch
 from fl_chaincode import memory
 from fl_chaincode.records import Model, Opening, Round, Settlement
 
@@ -39,16 +40,18 @@ def played(request, tmp_path_factory):
         with consortium.participant(msp_id, keep="horizon") as me:
             return me.train(TASK, on_round=reported.append if msp_id == ORGANISATIONS[0] else lambda _: None)
 
-    with pytest.MonkeyPatch.context() as patch, consortium._worker, ThreadPoolExecutor(3) as pool:
+    with pytest.MonkeyPatch.context() as patch, consortium._worker, ThreadPoolExecutor(4) as pool:
         fields = {"rounds": ROUNDS, "k": 3, "min_updates": 3, "patience_s": 600, "horizon_rounds": 2}
         consortium.create_task(**fields, scoring={"rule": "merit"}, start="joined", **request.param)
         patch.setattr(memory.MemoryState, "scan", scanned)
         patch.setattr(memory, "dispatch", counted)
+        watching = pool.submit(list, watch(consortium.ledgers[ORGANISATIONS[0]], TASK))
         results = list(pool.map(job, ORGANISATIONS))
-        yield SimpleNamespace(consortium=consortium, calls=calls, reported=reported, result=results[0])
+        watched = watching.result()
+        yield SimpleNamespace(consortium=consortium, calls=calls, reported=reported, result=results[0], watched=watched)
 
 
-def test_no_call_of_a_running_job_reads_more_than_the_latest_rounds(played):
+def test_no_call_of_a_job_or_a_watcher_reads_more_than_the_latest_rounds(played):
     rounds_read = Counter()
     for reported, function, keys in played.calls:
         if reported < ROUNDS - 4:  # At the end, each job reads its result.
@@ -65,6 +68,12 @@ def test_on_round_gets_the_numbers_of_the_history(played):
     assert [round_.metrics["loss"] for round_ in played.reported] == [row["loss"] for row in rows]
 
 
+def test_a_watcher_ends_with_each_rounds_final_state(played):
+    last_seen = {each.round: each for each in played.watched}
+
+    assert tuple(last_seen.values()) == progress(played.consortium.ledgers[ORGANISATIONS[0]], TASK)
+
+
 def test_a_result_reads_each_round_once(played):
     played.calls.clear()
     with played.consortium.participant(ORGANISATIONS[0]) as me:
@@ -77,7 +86,7 @@ def test_a_result_reads_each_round_once(played):
     assert "models:List" not in [function for _, function, _ in played.calls]  # It is quadratic after a revocation.
 
 
-def test_a_journal_searches_its_folder_for_masked_copies_only_once(tmp_path, monkeypatch):
+def test_a_journal_searches_for_masked_copies_only_at_the_start_and_at_the_end(tmp_path, monkeypatch):
     def publish(journal, number):
         journal.update_path(number).write_bytes(b"masked")
         (journal.folder(number) / "update.json").write_text(json.dumps({"base": f"model {number}"}))
@@ -88,9 +97,14 @@ def test_a_journal_searches_its_folder_for_masked_copies_only_once(tmp_path, mon
     publish(Journal(tmp_path, TASK), 1)
     restarted = Journal(tmp_path, TASK)
     assert publish(restarted, 2) == [2]
-    monkeypatch.setattr(Path, "glob", lambda *_: pytest.fail("the folder was searched again"))
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "glob", lambda *_: pytest.fail("the folder was searched again"))
+        assert [publish(restarted, number) for number in (3, 4)] == [[3], [4]]
+    assert publish(Journal(tmp_path, TASK), 5) == [5]  # as another process would
 
-    assert [publish(restarted, number) for number in (3, 4)] == [[3], [4]]
+    restarted.forget_masking()
+
+    assert not list(tmp_path.rglob("masked.safetensors"))
 
 
 def test_local_metrics_are_read_once_and_a_half_written_line_is_not_lost(tmp_path, monkeypatch):

@@ -43,9 +43,14 @@ def main() -> None:
 
 
 def _times_saved(run: Run, saved: Saved) -> int:
-    """Return how many measurements of a benchmark run are saved with its current settings."""
+    """Return how many saved measurements of a benchmark run count.
+
+    None count if they have other settings, or if more are needed and would measure another commit.
+    """
     record = saved.get(run.key, {})
-    return len(record["seconds"]) if record.get("settings") == run.settings else 0
+    count = len(record["seconds"]) if record.get("settings") == run.settings else 0
+    is_outdated = 0 < count < run.times and not run.is_earlier and record["commit"] != run_conditions()["commit"]
+    return 0 if is_outdated else count
 
 
 def _measure_and_save(run: Run, turn: int, file: Path, before: Path | None) -> None:

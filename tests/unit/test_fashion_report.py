@@ -102,7 +102,7 @@ def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, m
 
     monkeypatch.setattr(command.signal, "signal", lambda *_: None)
     monkeypatch.setattr(command, "measure", measure)
-    monkeypatch.setattr(command, "run_conditions", dict)
+    monkeypatch.setattr(command, "run_conditions", lambda: {"commit": "first"})
     arguments = ["fashion", "--only", "fabric-fl", "steps", "masked", "--seed", "0", "--results", str(file)]
     monkeypatch.setattr(sys, "argv", arguments)
     with pytest.raises(KeyboardInterrupt):
@@ -116,3 +116,9 @@ def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, m
     command.main()
 
     assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [9]
+
+    monkeypatch.setattr(command, "run_conditions", lambda: {"commit": "second"})
+    monkeypatch.setattr(sys, "argv", arguments)
+    command.main()
+
+    assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [12, 14, 16]

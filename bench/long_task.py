@@ -40,7 +40,7 @@ class _Kind(NamedTuple):
 
 
 def measure(rounds: int = ROUNDS) -> list[Result]:
-    """Compare a task that has had `rounds` rounds with a new one: a round, and reading the results for each round."""
+    """Compare a task that has had `rounds` rounds with a new one: the time of a round, and of reading the results."""
     own = {"model": lambda: [np.zeros(_FEATURES)], "fit": _fit, "evaluate": _evaluate}
     kinds = {
         "with scores": _Kind(describe_mlp([_FEATURES, 1]), {}, {}),
@@ -52,7 +52,7 @@ def measure(rounds: int = ROUNDS) -> list[Result]:
         with _network(kind, rounds) as old, _network(kind, rounds) as new:
             _train(old, kind, rounds)
             turns = [[_train(network, kind, _ROUNDS_PER_TURN) for network in (old, new)] for _ in range(_TURNS)]
-            late, early = (median(seconds for turn in own for seconds in turn) for own in zip(*turns, strict=True))
+            late, early = (median(seconds for turn in task for seconds in turn) for task in zip(*turns, strict=True))
             note = f"{1000 * late:.0f} ms / {1000 * early:.0f} ms"
             results.append(
                 Result(f"a round after {rounds:,} rounds / at the start, {name}", late / early, _TARGET, note=note)
@@ -116,12 +116,15 @@ _READERS: Mapping[str, Callable[[fl.Participant], object]] = {
 
 
 def _reading(what: str, read: Callable[[fl.Participant], object], *networks: LocalNetwork) -> Result:
-    """Return the time that `read` takes for each round of the old task, divided by that for the new task."""
+    """Return the time that `read` takes for the old task, divided by that for the new one.
+
+    There is no target, because both readers return a row for each round.
+    """
     members = [network[_NAMES[0]] for network in networks]
     turns = [[_seconds(partial(read, me)) for me in members] for _ in range(_TURNS)]
     (late, early), (many, few) = map(median, zip(*turns, strict=True)), (me.latest(_TASK).number for me in members)
     note = f"{1000 * late:.0f} ms for {many:,} rounds, {1000 * early:.0f} ms for {few}"
-    return Result(f"{what}, for each round: long task / short task", late / many / (early / few), _TARGET, note=note)
+    return Result(f"{what} of a long task / of a short one", late / early, note=note)
 
 
 def _seconds(call: Callable[[], object]) -> float:

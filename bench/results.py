@@ -46,7 +46,7 @@ _SHOWN = (  # the rows of the page
     "devices: peak memory of one, 1 MB",
     "study: processor time for ten times the records",
     *(f"a round after 1,000 rounds / at the start, {kind}" for kind in ("with scores", "masked", "own code")),
-    *(f"{reader}, for each round: long task / short task" for reader in ("`result`", "`fabric-fl scores`")),
+    *(f"{reader} of a long task / of a short one" for reader in ("`result`", "`fabric-fl scores`")),
 )
 
 

@@ -97,7 +97,7 @@ def test_a_journal_searches_for_masked_copies_only_at_the_start_and_at_the_end(t
         (journal.folder(number) / "update.json").write_text(json.dumps({"base": f"model {number}"}))
         journal.forget_masked(f"model {number}")
         journal.keep_masked(number)
-        return [int(path.parent.name) for path in tmp_path.rglob("masked.safetensors")]
+        return [int(path.name) for path in (tmp_path / TASK).iterdir() if (path / "masked.safetensors").exists()]
 
     publish(Journal(tmp_path, TASK), 1)
     restarted = Journal(tmp_path, TASK)

@@ -43,9 +43,9 @@ def main() -> None:
 
 
 def _times_saved(run: Run, saved: Saved) -> int:
-    """Return how many saved measurements of a benchmark run count.
+    """Return how many measurements of a benchmark run are saved and need not be repeated.
 
-    None count if they have other settings, or if more are needed and would measure another commit.
+    The run starts afresh if its settings have changed, or if it is unfinished and was begun at another Git commit.
     """
     record = saved.get(run.key, {})
     count = len(record["seconds"]) if record.get("settings") == run.settings else 0

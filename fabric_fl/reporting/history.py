@@ -137,7 +137,7 @@ def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
     Raises:
         LedgerRefused: There is no such task or model.
     """
-    model = Model.from_json(ledger.record(Model.key_of(task, number)))  # without marks; see `stored_models`
+    model = Model.from_json(ledger.record(Model.key_of(task, number)))  # `stored_models` says why not `ledger.model`
     of_round: dict[str, str | int] = {"task": task, "round": model.round}
     settlements = list(ledger.records(Settlement, of_round))
     scored = ScoredRound(model.round, number, ledger.round(task, model.round).included, next(iter(settlements), None))
@@ -145,9 +145,9 @@ def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
 
 
 def stored_models(ledger: FLLedger, task: str) -> Iterator[Model]:
-    """Yield the records of a task's models as they are stored, without marks for revoked data.
+    """Yield the records of a task's models as they are stored, with the field `revoked` left empty.
 
-    `ledger.models` adds those marks. After a revocation, its time grows with the square of the number of models.
+    `ledger.models` fills that field. After a revocation, its time grows with the square of the number of models.
     """
     return ledger.records(Model, {"task": task})
 

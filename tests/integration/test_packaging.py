@@ -18,6 +18,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from plants import point_at
 from soaking import SOAKING
 
 from fabric_fl import network
@@ -220,7 +221,7 @@ def test_python_3_9_and_numpy_alone_are_enough_for_a_device(wheels, tmp_path):
     task = TrainingTask(described.kind, described.architecture, described.loss, "sgd", "0.1", 1, 16, 1000, id="wear")
 
     trainer = DeviceTrainer(tmp_path / "devices", "127.0.0.1:0", least=1)
-    file.write_text(file.read_text().replace("8443", str(trainer.address[1])))
+    point_at(file, trainer)
     command = [tmp_path / "venv/bin/fl-device", "press-7.json", "wear.npz"]
     device = subprocess.Popen(command, cwd=tmp_path, env=outside(), stderr=subprocess.PIPE, text=True)
     try:

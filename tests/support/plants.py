@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import http.client
+import json
 import threading
 from collections.abc import Sequence
 from pathlib import Path
@@ -22,6 +23,12 @@ NETWORK = describe_mlp([3, 4, 1], seed=1)
 TASK = TrainingTask(NETWORK.kind, NETWORK.architecture, NETWORK.loss, "sgd", "0.1", 2, 8, 10_000, id="wear")
 SEED = 7
 _BETWEEN_S = 1.5
+
+
+def point_at(file: Path, trainer: DeviceTrainer) -> None:
+    """Write the address on which the service listens into a device's credentials file."""
+    host, port = trainer.address
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"url": f"https://{host}:{port}"}))
 
 
 class Plant:

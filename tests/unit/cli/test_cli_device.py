@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from click.testing import CliRunner
-from plants import NETWORK, TASK
+from plants import NETWORK, TASK, point_at
 
 from fabric_fl.cli import main
 from fabric_fl.devices import DeviceTrainer
@@ -74,7 +74,7 @@ def test_unfit_device_data_are_reported_on_the_device_and_in_the_list(call, tmp_
     call("add", "press-7", "--url", "https://127.0.0.1:8443", "--out", str(file))
     np.savez(data, x=np.zeros((5, 3)), y=np.arange(5))
     trainer = DeviceTrainer(tmp_path / "org1" / "devices", "127.0.0.1:0", least=1)
-    file.write_text(file.read_text().replace("8443", str(trainer.address[1])))
+    point_at(file, trainer)
     assert not trainer.answers_at_once(TASK, NETWORK.initial)
     try:
         ended = device_main([str(file), str(data)])

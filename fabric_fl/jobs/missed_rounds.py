@@ -5,7 +5,7 @@ from __future__ import annotations
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.tasks.taskgroup import name_of
-from fl_chaincode.records import COMMITTED, Settlement
+from fl_chaincode.records import COMMITTED
 
 
 class MissedRounds:
@@ -34,11 +34,11 @@ class MissedRounds:
         for watched in sorted(self._watched):
             is_settled = watched not in status.head.unsettled
             if status.finished or (watched < number and is_settled):
-                if notice := self._missed_round_notice(watched, is_settled=is_settled):
+                if notice := self._missed_round_notice(watched):
                     self._context.notify(notice)
                 self._watched.remove(watched)
 
-    def _missed_round_notice(self, number: int, *, is_settled: bool) -> str:
+    def _missed_round_notice(self, number: int) -> str:
         """Return a message that a round lacks this organisation's update or validation; "" if nothing was missed."""
         context, me = self._context, self._context.msp_id
         round_ = context.ledger.round(context.task.id, number)
@@ -57,8 +57,9 @@ class MissedRounds:
             return ""
         if not context.task.budget:
             return f"{lost}."
-        if not is_settled:
+        settlement = context.ledger.find_settlement(context.task.id, number)
+        if settlement is None:
             return f"{lost}, so you are not paid for training in that round."
-        paid = Settlement.from_json(context.ledger.record(Settlement.key_of(context.task.id, number))).payments
+        paid = settlement.payments
         mean = sum(paid.get(trainer, 0) for trainer in model.included) // len(model.included)
         return f"{lost}. That round paid you {paid.get(me, 0):,} tokens, and those who trained {mean:,} on average."

@@ -22,10 +22,10 @@ from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.blobs import BlobRefusedError, BlobUnreachableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.publisher import ModelPublisher
-from fabric_fl.ledger import LedgerFormatError, LedgerRefused
+from fabric_fl.ledger import LedgerFormatError
 from fabric_fl.ledger.status import Revealed, TaskStatus
 from fabric_fl.models import CommittedModels
-from fl_chaincode.records import RUNNING, Head, Reveal, Settlement, Task
+from fl_chaincode.records import RUNNING, Head, Reveal, Task
 
 logger = logging.getLogger(__name__)
 
@@ -215,13 +215,8 @@ class Retention:
         `expired`. In any case, the round is removed from `expired.unsettled`, the rounds whose loss is still unknown.
         """
         digest = expired.unsettled.pop(str(number))
-        try:
-            settlement = Settlement.from_json(
-                self._context.ledger.record(Settlement.key_of(self._context.task.id, number))
-            )
-        except LedgerRefused:  # there is none
-            return
-        loss = metric_values(settlement.metrics).get("loss")
+        settlement = self._context.ledger.find_settlement(self._context.task.id, number)
+        loss = metric_values(settlement.metrics).get("loss") if settlement else None
         if loss is not None and (not expired.best or loss * 1e6 < expired.loss):
             expired.best, expired.loss = digest, loss * 1e6
 

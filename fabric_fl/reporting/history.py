@@ -138,10 +138,10 @@ def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
         LedgerRefused: There is no such task or model.
     """
     model = Model.from_json(ledger.record(Model.key_of(task, number)))  # `stored_models` says why not `ledger.model`
-    of_round: dict[str, str | int] = {"task": task, "round": model.round}
-    settlements = list(ledger.records(Settlement, of_round))
-    scored = ScoredRound(model.round, number, ledger.round(task, model.round).included, next(iter(settlements), None))
-    return rows_of(ledger, [scored], [model], round_metrics(settlements, ledger.records(Opening, of_round)))[0]
+    settlement = ledger.find_settlement(task, model.round)
+    scored = ScoredRound(model.round, number, ledger.round(task, model.round).included, settlement)
+    openings = ledger.records(Opening, {"task": task, "round": model.round})
+    return rows_of(ledger, [scored], [model], round_metrics([settlement] if settlement else [], openings))[0]
 
 
 def stored_models(ledger: FLLedger, task: str) -> Iterator[Model]:

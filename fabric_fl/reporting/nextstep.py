@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 
 from fabric_fl._command_text import command_line
@@ -48,7 +47,6 @@ from fl_chaincode.records import (
     Issue,
     Participant,
     Reveal,
-    Settlement,
     Task,
     Update,
 )
@@ -317,9 +315,9 @@ def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
     for number in range(head.round, 0, -1):
         if len(losses) == 2 * _STALLED or number < head.round - 3 * _STALLED:
             break
-        with suppress(LedgerRefused):  # a round that is not settled, or ended without a model
-            metrics = ledger.record(Settlement.key_of(task.id, number))["metrics"]
-            losses += [metric_values(metrics)["loss"]] if "loss" in metrics else []
+        settlement = ledger.find_settlement(task.id, number)
+        if settlement and "loss" in settlement.metrics:
+            losses.append(metric_values(settlement.metrics)["loss"])
     if len(losses) < 2 * _STALLED or min(losses[:_STALLED]) < min(losses[_STALLED:]):
         return
     left = ledger.record(Escrow.key_of(task.id))["amount"] if task.budget else 0

@@ -101,8 +101,8 @@ def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
 def _read_one_round(ledger: FLLedger, task: str, number: int) -> RoundProgress:
     """Return one round's progress, without reading the task's other rounds."""
     round_ = ledger.round(task, number)
-    settled = ledger.records(Settlement, {"task": task, "round": number}) if round_.status == COMMITTED else iter(())
-    return _read_round_progress(ledger, round_, next(settled, None))
+    settlement = ledger.find_settlement(task, number) if round_.status == COMMITTED else None
+    return _read_round_progress(ledger, round_, settlement)
 
 
 def _read_round_progress(ledger: FLLedger, round_: Round, settlement: Settlement | None) -> RoundProgress:

@@ -121,7 +121,9 @@ def test_ledger_client_takes_a_round_from_creation_to_payment(clients):
     assert ledger.attestation("t1", 1, "Org1MSP").opening is not None
     assert len(ledger.attestations("t1", 1)) == 3
 
+    assert ledger.find_settlement("t1", 1) is None
     settlement = ledger.settle("t1", 1)
+    assert ledger.find_settlement("t1", 1) == settlement
     # the share is the whole budget, 2 to 1 by score; the cap, twice the equal share, is 90
     assert dict(settlement.payments) == {first: 60, second: 30}
     board = ledger.scores("t1")

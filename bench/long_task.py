@@ -21,11 +21,12 @@ import numpy as np
 
 import fabric_fl as fl
 from bench.results import Result
+from bench.turns import TURNS, median_seconds
 from fabric_fl.learning import describe_mlp
 from fabric_fl.sdk.local import LocalNetwork
 
 ROUNDS = 1000
-_TURNS, _ROUNDS_PER_TURN = 5, 20
+_ROUNDS_PER_TURN = 20
 _TASK, _NAMES, _FEATURES = "long", ("North", "South", "East"), 8
 _TOKENS = 10**6
 _TARGET = 1.1
@@ -51,7 +52,7 @@ def measure(rounds: int = ROUNDS) -> list[Result]:
     for name, kind in kinds.items():
         with _network(kind, rounds) as old, _network(kind, rounds) as new:
             _train(old, kind, rounds)
-            turns = [[_train(network, kind, _ROUNDS_PER_TURN) for network in (old, new)] for _ in range(_TURNS)]
+            turns = [[_train(network, kind, _ROUNDS_PER_TURN) for network in (old, new)] for _ in range(TURNS)]
             late, early = (median(seconds for turn in task for seconds in turn) for task in zip(*turns, strict=True))
             note = f"{1000 * late:.0f} ms / {1000 * early:.0f} ms"
             results.append(
@@ -66,7 +67,7 @@ def measure(rounds: int = ROUNDS) -> list[Result]:
 def _network(kind: _Kind, rounds: int) -> Iterator[LocalNetwork]:
     """Run a local network with a task that does not end during the benchmark."""
     with fl.local_network(_NAMES, tokens=_TOKENS) as network:
-        most = 2 * (rounds + _TURNS * _ROUNDS_PER_TURN)
+        most = 2 * (rounds + TURNS * _ROUNDS_PER_TURN)
         network[_NAMES[0]].create_task(_TASK, kind.model, rounds=most, budget=_TOKENS, patience_s=3600, **kind.fields)
         yield network
 
@@ -115,20 +116,13 @@ _READERS: Mapping[str, Callable[[fl.Participant], object]] = {
 }
 
 
-def _reading(what: str, read: Callable[[fl.Participant], object], *networks: LocalNetwork) -> Result:
+def _reading(what: str, read: Callable[[fl.Participant], object], old: LocalNetwork, new: LocalNetwork) -> Result:
     """Return the time that `read` takes for the old task, divided by that for the new one.
 
     There is no target, because both readers return a row for each round.
     """
-    members = [network[_NAMES[0]] for network in networks]
-    turns = [[_seconds(partial(read, me)) for me in members] for _ in range(_TURNS)]
-    (late, early), (many, few) = map(median, zip(*turns, strict=True)), (me.latest(_TASK).number for me in members)
+    members = {"old": old[_NAMES[0]], "new": new[_NAMES[0]]}
+    late, early = median_seconds({age: partial(read, me) for age, me in members.items()}, time.perf_counter).values()
+    many, few = (me.latest(_TASK).number for me in members.values())
     note = f"{1000 * late:.0f} ms for {many:,} rounds, {1000 * early:.0f} ms for {few}"
     return Result(f"{what} of a long task / of a short one", late / early, note=note)
-
-
-def _seconds(call: Callable[[], object]) -> float:
-    """Return how long a call takes."""
-    began = time.perf_counter()
-    call()
-    return time.perf_counter() - began

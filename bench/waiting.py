@@ -9,24 +9,23 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from resource import RUSAGE_CHILDREN, getrusage
-from statistics import median
 
 import click
 
 from bench.contract_calls import specification
 from bench.growth import SCHEMA, round_of_analysis, write_table
 from bench.results import Result
+from bench.turns import median_seconds
 from fabric_fl import cli
 from fabric_fl.data import read_schema, read_table
 from fabric_fl.ledger import FLLedger
 from fabric_fl.testing import Network
 
 RECORDS = 1_000_000
-_TURNS = 5
 _COMMAND = str(Path(sys.executable).with_name("fabric-fl"))
 
 
@@ -47,13 +46,14 @@ def _measure_reading_and_analysis() -> list[Result]:
         read = partial(read_table, file, read_schema(schema_file))
         table, frame = read(), pd.read_csv(file)
         model = sm.Logit(frame.pop("ill") == "yes", sm.add_constant(frame))
-        seconds = _median_cpu_times(
+        seconds = median_seconds(
             {
                 "read": read,
                 "pandas": partial(pd.read_csv, file),
                 "round": round_of_analysis(table),
                 "statsmodels": partial(model.fit, disp=False),
-            }
+            },
+            _cpu_seconds_with_children,
         )
     return [
         _time_ratio_result(f"read {RECORDS:,} rows / pandas.read_csv", seconds["read"], seconds["pandas"], 1.5),
@@ -77,12 +77,13 @@ def _measure_command_start_up() -> list[Result]:
         ledger.register("Organisation 1")
         task = specification("task", ["Org1MSP"], ["Org1MSP"], min_updates=1)
         ledger.create_task(task | {"model": task["model"] | {"kind": "keras"}})
-        seconds = _median_cpu_times(
+        seconds = median_seconds(
             {name: program(_COMMAND, name, "--help") for name in names}
             | {
                 "python": program(sys.executable, "-c", "pass"),
                 "task show": program(_COMMAND, "task", "show", "task", "--profile", network.organization("org1")),
-            }
+            },
+            _cpu_seconds_with_children,
         )
     slowest = max(names, key=seconds.__getitem__)
     return [
@@ -91,17 +92,6 @@ def _measure_command_start_up() -> list[Result]:
         ),
         _time_ratio_result("`task show` / `python -c pass`", seconds["task show"], seconds["python"], 11),
     ]
-
-
-def _median_cpu_times(jobs: Mapping[str, Callable[[], object]]) -> dict[str, float]:
-    """Run the jobs in turn several times, and return each one's median CPU seconds, including its subprocesses."""
-    seconds: dict[str, list[float]] = {name: [] for name in jobs}
-    for _ in range(_TURNS):
-        for name, job in jobs.items():
-            before = _cpu_seconds_with_children()
-            job()
-            seconds[name].append(_cpu_seconds_with_children() - before)
-    return {name: median(taken) for name, taken in seconds.items()}
 
 
 def _cpu_seconds_with_children() -> float:

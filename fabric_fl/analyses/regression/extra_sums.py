@@ -140,7 +140,7 @@ class Additions:
     def standardised_curves(self) -> StandardisedCurves | None:
         """Return the `StandardisedCurves` that computes a survival curve for each level or value of the exposure.
 
-        The result is None unless the regression is a Cox model with an exposure whose values can be compared.
+        The result is None unless this is a Cox model, it has an exposure, and enough people have the values to compare.
         """
         if self.about is None or self.study.kind != COX:
             return None

@@ -113,7 +113,7 @@ class FabricCA:
                 listener(crl)
 
     def crl(self, chosen: Iterable[IssuedCertificate] | None = None) -> x509.CertificateRevocationList:
-        """Return a signed revocation list of all revoked certificates, or only of those in `chosen`.
+        """Return a signed revocation list of the certificates in `chosen`; by default, of all revoked ones.
 
         TLS certificates are omitted, because they are issued by the organisation's separate TLS root CA.
         """

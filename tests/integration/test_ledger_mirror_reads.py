@@ -6,6 +6,7 @@ import json
 import shutil
 import sqlite3
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from itertools import count
 
 import pytest
@@ -82,6 +83,21 @@ def test_the_status_is_computed_once_for_each_block(tasks, task, asked, tmp_path
         monkeypatch.setattr(cached_ledger, "dispatch", lambda *given: computed.append(0) or dispatch(*given))
         assert [ledger.status(task).submitted for _ in range(3)] == [()] * 3
         assert computed == []
+
+
+def test_the_copy_reads_no_earlier_models_for_a_status_after_a_revocation(tasks, asked, tmp_path):
+    for member in tasks.ledgers.values():
+        member.declare("research", 1, digest="cd" * 32, num_examples=10_000)
+    task = tasks.create("revoked", sending="sealed", purpose="research")
+    tasks.finish(task)
+    tasks.ledgers[FIRST].revoke("research", 1)
+    at_peer = tasks.ledgers[FIRST].status(task)
+    assert [mark["participant"] for mark in at_peer.model.revoked] == [FIRST]
+
+    with following(tasks, Mirror(tmp_path / "copy")) as ledger:
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+        assert ledger.status(task) == replace(at_peer, model=replace(at_peer.model, revoked=()))
+        assert ledger.latest_model(task) == at_peer.model
 
 
 def test_the_peer_answers_if_the_copy_has_stopped(tasks, task, asked, tmp_path):

@@ -21,6 +21,8 @@ from fabric_fl.ledger.transport import PATIENCE
 from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
+from fl_chaincode.records import Model
+from fl_chaincode.state import Entries
 from hlf.gateway import GatewayError, Network
 from hlf.gateway.retry import RetryingContract
 
@@ -35,7 +37,8 @@ def followed_ledger(
 ) -> Iterator[FLLedger]:
     """Keep a local copy of the ledger up to date, and yield a client that reads task status from that copy.
 
-    The client is not thread-safe.
+    The client is not thread-safe. In a status from the copy, `model.revoked` is always empty, because filling it would
+    read all earlier models after each event. The client's `model` and `latest_model` fill it.
 
     Args:
         network: The gateway's connection to the channel.
@@ -52,6 +55,15 @@ def followed_ledger(
     finally:
         follower.close()
         contract.note(MirrorProgress())
+
+
+class _StateWithoutModelScans(MirrorState):
+    """The world state in the local ledger copy, in which models can be read only by key, so that none are listed."""
+
+    def scan(self, start: str, end: str) -> Entries:
+        """Yield the keys and values with start <= key < end, or nothing if these are the keys of models."""
+        if start.partition("/")[0] != Model.PREFIX:
+            yield from super().scan(start, end)
 
 
 class _FollowedContract:
@@ -123,7 +135,8 @@ class _FollowedContract:
                 return None
             question = (reading.height, args)
             if self._answered is None or self._status[0] != question:  # A waiting job asks every second.
-                self._status = question, dispatch(MirrorState(reading), self._caller, _STATUS, args).payload
+                state = _StateWithoutModelScans(reading)
+                self._status = question, dispatch(state, self._caller, _STATUS, args).payload
             self._answered = needed
             return self._status[1]
 

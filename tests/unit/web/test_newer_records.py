@@ -10,6 +10,7 @@ from contract.contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario, caller
 from mirrored import RecordedLedger, copy
 from specifications import specification
 
+from fabric_fl.ledger.mirror.contract import mirrored_ledger
 from fabric_fl.web import queries
 from fabric_fl.web.task_form import dry_run
 from fl_chaincode.records import Settlement, Task
@@ -78,6 +79,7 @@ def answers(reading):
         "market": queries.market(reading),
         "outcome": queries.task_outcome(reading, task),
         "to use": queries.number_to_use(reading, task),
+        "settlements": [mirrored_ledger(reading).find_settlement(TASK, number) for number in (1, 2)],
     }
 
 

@@ -36,13 +36,14 @@ def long_line(port, round_trip, at=0):
         await asyncio.gather(delivery, return_exceptions=True)
 
     async def connected(reader, writer):
+        writers.append(writer)  # The line may end during the handshake.
         await asyncio.sleep(round_trip)  # TCP's own handshake, which loopback answers at once
         try:
             there = await asyncio.open_connection("127.0.0.1", port)
         except OSError:
             writer.close()
             return
-        writers.extend((writer, there[1]))
+        writers.append(there[1])
         await asyncio.gather(pump(reader, there[1]), pump(there[0], writer))
 
     async def serve():
@@ -51,6 +52,9 @@ def long_line(port, round_trip, at=0):
         shared["stop"] = asyncio.Event()
         ready.set()
         await shared["stop"].wait()
+        loop.remove_reader(server.sockets[0])  # Accept no more connections.
+        for _ in range(5):  # A connection that was just accepted reaches `connected` within these turns of the loop.
+            await asyncio.sleep(0)
         server.close()
         for writer in writers:
             writer.transport.abort()

@@ -129,8 +129,8 @@ class Additions:
     def risks(self) -> Risks | None:
         """Return the `Risks` that computes standardised risks or rates at each level or value of the exposure.
 
-        The result is None unless this is a logistic or Poisson model with an exposure, and enough people have each
-        compared value.
+        The result is None unless this is a logistic or Poisson model with an exposure for which `compared` finds levels
+        or values.
         """
         if self.about is None or self.study.kind not in (LOGISTIC, POISSON):
             return None
@@ -140,7 +140,7 @@ class Additions:
     def standardised_curves(self) -> StandardisedCurves | None:
         """Return the `StandardisedCurves` that computes a survival curve for each level or value of the exposure.
 
-        The result is None unless this is a Cox model with an exposure, and enough people have each compared value.
+        The result is None unless this is a Cox model with an exposure for which `compared` finds levels or values.
         """
         if self.about is None or self.study.kind != COX:
             return None

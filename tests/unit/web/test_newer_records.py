@@ -91,6 +91,7 @@ def test_records_with_a_field_that_is_not_known_yet_are_shown_as_others_are(ledg
 
     assert plain(shown) == plain(expected)
     assert [line.included for line in shown["rounds"]] == [(), (ORG1, ORG2, ORG3), (ORG1, ORG2, ORG3)]
+    assert [settlement and settlement.round for settlement in shown["settlements"]] == [1, None]
     assert shown["member"].contact == "ward 7"
     assert shown["member"].declarations[0][NEW] == ["new"]  # the API hands a record on whole
 

@@ -137,7 +137,8 @@ def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
     Raises:
         LedgerRefused: There is no such task or model.
     """
-    model = Model.from_json(ledger.record(Model.key_of(task, number)))  # `stored_models` says why not `ledger.model`
+    # After a revocation, `ledger.model` would also read all earlier models.
+    model = Model.from_json(ledger.record(Model.key_of(task, number)))
     settlement = ledger.find_settlement(task, model.round)
     scored = ScoredRound(model.round, number, ledger.round(task, model.round).included, settlement)
     openings = ledger.records(Opening, {"task": task, "round": model.round})

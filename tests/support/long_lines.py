@@ -36,7 +36,7 @@ def long_line(port, round_trip, at=0):
         await asyncio.gather(delivery, return_exceptions=True)
 
     async def connected(reader, writer):
-        writers.append(writer)  # The line may end during the handshake.
+        writers.append(writer)  # The proxy must close it even if it stops during the handshake.
         await asyncio.sleep(round_trip)  # TCP's own handshake, which loopback answers at once
         try:
             there = await asyncio.open_connection("127.0.0.1", port)

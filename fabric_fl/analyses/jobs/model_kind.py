@@ -182,7 +182,7 @@ def review_design(model: Mapping[str, Any], terms: DataSpec, place: Field) -> It
 def has_planned_options(task: Task, options: Mapping[str, Any], terms: DataSpec) -> bool:
     """Return whether a task's analysis has the `options` that were planned for it.
 
-    Both are compared with their defaults filled in, and without `v` and the flag for counting people.
+    Both are compared with their defaults filled in, and without the version `v` and the flag for counting people.
     """
     planned = requested_study(task.model.kind, options, terms, len(task.trainers)).fields
     computed = read_study(task.model.kind, task.model.architecture, terms).fields

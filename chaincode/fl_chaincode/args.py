@@ -17,6 +17,7 @@ from fl_chaincode.errors import FLError
 from fl_chaincode.schema_probe import Probe, Schema
 
 T = TypeVar("T")
+Item = TypeVar("Item", str, int)
 
 MAX_ARGUMENT = 2 * 1024 * 1024  # characters
 MAX_NUMBER = 99_999_999  # numbers in keys have eight digits
@@ -221,7 +222,7 @@ class Fields:
         """Remove a field that is itself a JSON object, and return a `Fields` reader for that object."""
         return self.take(field, Fields)
 
-    def sorted_unique(self, field: str, decode: Callable[[str, Any], str], *, low: int = 0) -> tuple[str, ...]:
+    def sorted_unique(self, field: str, decode: Callable[[str, Any], Item], *, low: int = 0) -> tuple[Item, ...]:
         """Remove a list field from the JSON object, and return its items sorted; reject duplicates."""
         values = self.take(field, lambda what, value: elements(what, value, decode, low=low, distinct=True))
         if self._probe is None and len(values) < low:

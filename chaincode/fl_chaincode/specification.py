@@ -123,7 +123,8 @@ class ServerSpec(Options):
     """The server optimiser, which applies the aggregated update to the global model: ``{"step", "learning_rate"}``.
 
     `step` is its name, such as ``fedadam``. `STEPS` lists the further settings that each optimiser requires. All
-    numbers are decimal text.
+    of these are decimal text. The optional `statistics` lists the positions of the model's tensors that are running
+    statistics, which get the plain mean instead of this step.
     """
 
     step: str
@@ -133,6 +134,7 @@ class ServerSpec(Options):
     beta_2: Fraction | None = None
     epsilon: Decimal | None = None
     initial_preconditioner_value: Decimal | None = None
+    statistics: tuple[int, ...] | None = None
 
 
 _ADAPTIVE = ("epsilon", "initial_preconditioner_value")

@@ -29,7 +29,7 @@ from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateI
 from fabric_fl.aggregation.pipeline import Step
 from fabric_fl.aggregation.robust import Rule, Selection, robust_rule
 from fabric_fl.aggregation.secret_shares import aggregate_shares
-from fabric_fl.aggregation.server_optimizers import State
+from fabric_fl.aggregation.server_optimizers import ModelStep, State
 from fl_chaincode import hashes
 from fl_chaincode.specification import GROUP_INCOMPLETE
 
@@ -142,6 +142,7 @@ def _sum_and_write_model(
         digest = hashlib.sha256(_length_prefixed("fl/aggregate/v1") + (8 * layout.size).to_bytes(8, "big"))
         divisor = rule.divisor(reading.num_examples)
         next_states: list[State] = [{}] * reading.threads
+        model_step = ModelStep(inputs.server, layout)
 
         def add_block(number: int) -> None:
             reading.sum_block(rule, number)
@@ -151,9 +152,9 @@ def _sum_and_write_model(
 
         def apply_server_optimiser(number: int) -> None:
             mean = quantisation.dequantise(reading.block_sum(number), divisor, inputs.f)
-            next_states[reading.buffer_index(number)] = step.apply(
-                reading.start.state(step, *reading.blocks[number]), mean
-            )
+            start, length = reading.blocks[number]
+            before = reading.start.state(step, start, length)
+            next_states[reading.buffer_index(number)] = model_step.apply(start, before, mean)
 
         def write_model(number: int) -> None:
             model.write(reading.blocks[number][0], next_states[reading.buffer_index(number)]["w"])
@@ -193,7 +194,7 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
     if count < 2:
         return {}
     with UpdatePass(inputs, updates) as reading, ExitStack() as stack:
-        step = reading.step
+        step, model_step = reading.step, ModelStep(inputs.server, reading.layout)
         outputs = [
             OutputStream(directory / f"without-{index}.safetensors", model_header(reading.layout))
             for index in range(count)
@@ -222,9 +223,8 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
                 else:
                     total = np.array(other_weights, np.int64) @ np.delete(q, index, axis=0)
                 mean = quantisation.dequantise(total, divisor, inputs.f)
-                outputs[index].write(
-                    reading.blocks[number][0], step.apply(start_states[reading.buffer_index(number)], mean)["w"]
-                )
+                start, before = reading.blocks[number][0], start_states[reading.buffer_index(number)]
+                outputs[index].write(start, model_step.apply(start, before, mean)["w"])
 
             return Step(write)
 

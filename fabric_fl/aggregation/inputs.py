@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from fabric_fl.aggregation.codec import ANY_SALT, UpdateHeader, masked_header, masked_update_header, update_header
 from fabric_fl.aggregation.files import BlobFile, Fingerprint
@@ -71,7 +71,7 @@ class RoundInputs:
     f: int
     bound: int
     max_examples: int
-    server: Mapping[str, str]
+    server: Mapping[str, Any]
     rule: Mapping[str, str | int] = field(default_factory=lambda: {"rule": "none"})
     groups: tuple[Mapping[str, int], ...] = ()
     pieces: Mapping[str, Mapping[str, int]] = field(default_factory=dict)

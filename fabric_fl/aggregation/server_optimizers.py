@@ -19,8 +19,10 @@ References:
 from __future__ import annotations
 
 import math
+from bisect import bisect_left, bisect_right
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
+from itertools import accumulate
 from types import MappingProxyType
 from typing import Any, ClassVar, Protocol
 
@@ -186,12 +188,39 @@ STEPS: Mapping[str, type[Any]] = MappingProxyType(
 )
 
 
-def server_step(spec: Mapping[str, str]) -> ServerStep:
+class ModelStep:
+    """A task's server step for the blocks of its model, in which running statistics get the plain mean instead.
+
+    Any other step could make a variance negative. The other slots of a running statistic keep their initial values.
+
+    Args:
+        spec: The task's `server`. Positions in its `statistics` that the model does not have are ignored.
+        layout: Names and shapes of the model's tensors.
+    """
+
+    def __init__(self, spec: Mapping[str, Any], layout: Layout) -> None:
+        self._step = server_step(spec)
+        places = sorted(place for place in spec.get("statistics", ()) if place < len(layout.shapes))
+        offsets = [0, *accumulate(map(math.prod, layout.shapes))] if places else []
+        self._starts, self._stops = [offsets[place] for place in places], [offsets[place + 1] for place in places]
+
+    def apply(self, start: int, state: State, d: Float64) -> State:
+        """Return the next state of the block that begins at element `start` of the model, given its mean update `d`."""
+        after = self._step.apply(state, d)
+        for index in range(bisect_right(self._stops, start), bisect_left(self._starts, start + len(d))):
+            part = slice(max(self._starts[index] - start, 0), self._stops[index] - start)
+            for slot, values in after.items():
+                values[part] = state[slot][part] - d[part] if slot == "w" else state[slot][part]
+        return after
+
+
+def server_step(spec: Mapping[str, Any]) -> ServerStep:
     """Build a server optimiser from a task's specification, e.g. `{"step": "fedavg", "learning_rate": "1"}`.
 
     Raises:
         AggregationError: The optimiser is unknown, or its parameters are invalid.
     """
+    spec = {name: value for name, value in spec.items() if name != "statistics"}
     kind = STEPS.get(spec.get("step", ""))
     if kind is None or set(spec) != {"step", *(field.name for field in fields(kind))}:
         raise AggregationError(
@@ -203,7 +232,7 @@ def server_step(spec: Mapping[str, str]) -> ServerStep:
     return step
 
 
-def state_size(layout: Layout, spec: Mapping[str, str]) -> int:
+def state_size(layout: Layout, spec: Mapping[str, Any]) -> int:
     """Return the size in bytes of a server state blob for this layout and server optimiser."""
     return state_header(layout, server_step(spec).slots).file_size
 

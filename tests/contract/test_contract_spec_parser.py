@@ -22,6 +22,7 @@ ADAM = STEPS[6]
 BAD_STEPS = [
     ("FL-ARGUMENT-INVALID", {**ADAM, "step": "FedAdam"}),
     ("FL-ARGUMENT-INVALID", {**ADAM, "beta_1": "1"}),
+    *(("FL-ARGUMENT-INVALID", {**ADAM, "statistics": wrong}) for wrong in ([], [1, 1], [-1], ["1"], 1, None)),
     ("FL-ARGUMENT-INVALID", {**ADAM, "beta_2": "10.5"}),
     ("FL-ARGUMENT-INVALID", {**ADAM, "beta_2": "-0.5"}),
     ("FL-ARGUMENT-INVALID", {**ADAM, "beta_2": 0}),

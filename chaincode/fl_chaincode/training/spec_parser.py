@@ -45,6 +45,7 @@ PARTIES = 4
 SUM_LIMIT = 2**63  # the aggregate is a signed int64
 _INTEGER = args.between(-MAX_INTEGER, MAX_INTEGER)
 _PATIENCE = args.between(1, 1_000_000)
+_POSITION = args.between(0, args.MAX_NUMBER)
 _FRACTIONS = (*fields_of(ServerSpec, Fraction), *fields_of(TrainingSpec, Fraction))
 _DECIMALS = fields_of(AggregationSpec, Decimal)
 
@@ -236,13 +237,14 @@ def _decode_server_optimiser_spec(fields: Fields) -> ServerSpec:
         step = fields.take("step", args.one_of(*STEPS))
         rate = fields.take("learning_rate", _decode_positive_decimal)
         options = {name: _decode_optimiser_setting(fields, name) for name in STEPS[step]}
+        statistics = fields.sorted_unique("statistics", _POSITION, low=1) if "statistics" in fields else None
     if "epsilon" in options and _is_zero_decimal(options["epsilon"]):
         # Adagrad's preconditioner never shrinks; that of the others can become 0.
         if step != "fedadagrad":
             raise invalid("server.epsilon", "above 0")
         if _is_zero_decimal(options["initial_preconditioner_value"]):
             raise invalid("server.epsilon", "above 0 where initial_preconditioner_value is 0")
-    return ServerSpec(step, rate, **options)
+    return ServerSpec(step, rate, **options, statistics=statistics)
 
 
 def _decode_optimiser_setting(fields: Fields, name: str) -> str:

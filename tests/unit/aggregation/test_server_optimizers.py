@@ -1,5 +1,6 @@
 """The server optimisers FedAvg, FedAvgM, FedAdagrad, FedAdam and FedYogi, compared with exact arithmetic."""
 
+from dataclasses import replace
 from fractions import Fraction
 from math import isqrt
 
@@ -8,9 +9,11 @@ import pytest
 from exact_steps import nearest, root, start, step
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from rounds_on_disk import F, make_round
 from soaking import times
 
-from fabric_fl.aggregation import AggregationError, FedAvg, server_step
+from fabric_fl.aggregation import AggregationError, FedAvg, aggregate, decode_model, decode_update, server_step
+from fabric_fl.aggregation.aggregator import leave_one_out_models
 from fl_chaincode.specification import STEPS
 
 ADAPTIVE = {"epsilon": "0.001", "initial_preconditioner_value": "0.000001"}
@@ -172,3 +175,24 @@ def test_a_step_that_this_version_does_not_know_is_refused(spec):
 
 def test_server_steps_compare_by_value():
     assert server_step({"step": "fedavg", "learning_rate": "1.0"}) == FedAvg(1.0)
+
+
+@pytest.mark.parametrize("spec", SPECS[:5])
+def test_running_statistics_get_the_plain_mean_across_blocks_and_other_weights_keep_their_step(tmp_path, spec):
+    inputs = make_round(tmp_path / "in", shapes=((3,), (140_000,), (0,), (70_000,), (), (5,)))
+    updates = np.array([decode_update(each.path.read_bytes()).tensors.flat() for each in inputs.updates], np.int64)
+    base = decode_model(inputs.model.path.read_bytes()).tensors.flat()
+    is_statistic = np.repeat([False, True, True, False, True, False], [3, 140_000, 0, 70_000, 1, 5])
+
+    def models(name, server):
+        (folder := tmp_path / name).mkdir()
+        whole = aggregate(replace(inputs, server=server), folder)
+        without_first = leave_one_out_models(replace(inputs, server=server), whole.included, folder)["Org1MSP"]
+        return [decode_model(file.path.read_bytes()).tensors.flat() for file in (whole.model, without_first)]
+
+    marked, unmarked = models("marked", spec | {"statistics": [1, 2, 4, 99]}), models("unmarked", spec)
+
+    for model, stepped, weights in zip(marked, unmarked, ([100, 200, 300], [0, 200, 300]), strict=True):
+        mean = (base - (weights @ updates) / sum(weights) / 2**F).astype(np.float32)
+        assert np.array_equal(model, np.where(is_statistic, mean, stepped))
+        assert not np.array_equal(model, stepped)

@@ -35,6 +35,7 @@ from fabric_fl.learning import NoData, Trainer, TrainingTask
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.factory import trainer_for_task
+from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -266,6 +267,7 @@ class Participant:
         progress: bool | None = None,
         approval: str | None = None,
         on_round: OnRound | None = None,
+        public_seed: bool = False,
         **options: Any,
     ) -> Result:
         """Train a task's model on this organisation's data until the task has ended, and return the `Result`.
@@ -289,6 +291,7 @@ class Participant:
             approval: See `run`.
             on_round: Called once for each committed model, in order, with its `number`, `metrics` and `model`. An
                 exception stops the job. A call that continues a task begins with model 1 again.
+            public_seed: See `run`.
             options: If your own code trains: `model`, `fit`, `evaluate` and `examples`, or `client`; see
                 `fabric-fl docs own-code`. Otherwise options for the trainer, such as `class_weight`, `reading`, or a
                 PyTorch `model`.
@@ -301,7 +304,10 @@ class Participant:
         progress = notebook.is_interactive() if progress is None else progress
         rounds = None if on_round is None else self._round_caller(task, on_round)
         on_status = None if rounds is None else rounds.report_settled
-        member, choices = self._member, RunOptions(stop, accept, without_noise, progress, approval, on_status=on_status)
+        member, choices = (
+            self._member,
+            RunOptions(stop, accept, without_noise, progress, approval, on_status, public_seed),
+        )
         record = member.outage.call_with_retry(lambda: Question(self.ledger, task).current, stop)
         member.logged = {}
         has_trainer = data is None and holdout is None and not options
@@ -414,6 +420,7 @@ class Participant:
         without_noise: bool = False,
         progress: bool | None = None,
         approval: str | None = None,
+        public_seed: bool = False,
     ) -> CommittedModel:
         """Train and validate in a task, with the trainer given to `connect`, until it ends; return the newest model.
 
@@ -430,6 +437,9 @@ class Participant:
             progress: show a progress bar; by default, only in a notebook.
             approval: the digest of the task description that this organisation's staff approved in the web interface.
                 It is recorded on the ledger when the organisation joins.
+            public_seed: give your own code or custom trainer seeds that follow from the ledger, not from the
+                organisation's secret. Another network then reproduces the digests, and anyone can subtract noise that
+                is drawn from these seeds. A task with `privacy` rejects this.
 
         Returns:
             The newest committed model. If the task was cancelled before its first round, this is the initial model. If
@@ -449,7 +459,8 @@ class Participant:
                 lost: correct the cause and run again.
         """
         self._restore_original_trainer()
-        return workflow.run(self._member, task, RunOptions(stop, accept, without_noise, progress, approval))
+        options = RunOptions(stop, accept, without_noise, progress, approval, public_seed=public_seed)
+        return workflow.run(self._member, task, options)
 
     def latest(self, task: str) -> CommittedModel:
         """Fetch the newest committed model, or the initial one before the first round."""
@@ -667,7 +678,9 @@ class Participant:
         def show(newest: Mapping[str, float]) -> None:
             self._member.logged = newest
 
-        return Site(record.name, LocalMetrics(self._member.private, task, show), self._member.holdouts)
+        private = self._member.private
+        local = LocalState(private / task / "local")
+        return Site(record.name, LocalMetrics(private, task, show), self._member.holdouts, local)
 
     def _local_metrics(self, task: Task) -> LocalMetrics | None:
         """Return the metrics that the user's `fit` has logged on this computer; None if the task can have no `fit`."""

@@ -22,6 +22,8 @@ Int64 = npt.NDArray[np.int64]
 Float64 = npt.NDArray[np.float64]
 
 MAX_BOUND = (1 << 31) - 1
+USUAL_F, USUAL_BOUND = 24, 1 << 30
+"""The default `quantisation` of a task."""
 BLOCK = 1 << 17
 """Block length in elements, small enough to stay mostly in a core's cache from one step to the next.
 
@@ -84,10 +86,23 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
 
     pipeline.run([Step(work, ordered=False)], threads, threads)
     if any(clipped):
-        text = "%d of %d values of the update were clipped to ±%g: scale the features, or ask the task's creator for "
-        text += "a lower learning_rate or a higher quantisation.bound"
-        _log.warning(text, sum(clipped), delta.size, limit)
+        advice = advice_for(max(float(np.abs(array).max(initial=0)) for array in delta.arrays()))
+        _log.warning("%d of %d values of the update were clipped to ±%g. %s", sum(clipped), delta.size, limit, advice)
     return delta.layout.split(q)
+
+
+def advice_for(largest: float, smallest: float | None = None) -> str:
+    """Return a remedy that names the `quantisation` for updates with this largest and smallest change that matter.
+
+    It leaves room for changes that are 16 times as large, and resolves the smallest one in at least 16 steps.
+    """
+    f = min(52, math.floor(math.log2(USUAL_BOUND / (16 * largest))))
+    if f < 0 or (smallest is not None and smallest * 2.0**f < 16):
+        return "No `quantisation` of a task fits that, so scale the features and the target to about 1."
+    return (
+        "Scale the features and the target to about 1, or ask the creator for a new task with "
+        f'`quantisation={{"f": {f}, "bound": {USUAL_BOUND}}}`.'
+    )
 
 
 def _blocks(delta: Tensors) -> Iterator[list[tuple[str, int, Array]]]:

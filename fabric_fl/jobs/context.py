@@ -18,6 +18,7 @@ from fabric_fl.jobs.dismissal import Dismissal
 from fabric_fl.jobs.journal import Journal
 from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 from fabric_fl.jobs.retry import LedgerOutage
+from fabric_fl.jobs.seeds import Seeds
 from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import Trainer, TrainingTask
 from fabric_fl.learning.datasets.holdout import HoldoutMemory
@@ -25,14 +26,14 @@ from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.no_data import NoData
 from fabric_fl.learning.personalisation import OwnLayers, with_own_layers
 from fabric_fl.learning.registry import require_kind, trainer_in
-from fabric_fl.learning.trainer import abilities
+from fabric_fl.learning.trainer import abilities, runs_own_code
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModel, CommittedModels
 from fabric_fl.reporting.withdrawal_text import who_left
 from fabric_fl.tasks.taskgroup import name_of
-from fl_chaincode.records import WITHDRAWN, Task
+from fl_chaincode.records import WITHDRAWN, Round, Task
 from hlf.gateway import GatewayError
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ class RunOptions:
     progress: bool | None = None
     approval: str | None = None
     on_status: Callable[[TaskStatus], None] | None = None
+    public_seed: bool = False
 
     @property
     def is_stopped(self) -> bool:
@@ -189,6 +191,7 @@ class JobContext:
         options: The caller's options for this job.
         ledger: The ledger client. While the job runs, it may be one that reads from a local copy of the ledger.
         trainer: The organisation's `Trainer` object, wrapped in an adapter if the task's model needs one.
+        seeds: The seeds for that trainer.
         approval: The digest of the task description that the organisation's staff approved, or None. It is recorded on
             the ledger when the organisation joins the task.
     """
@@ -200,7 +203,9 @@ class JobContext:
         if task.own is not None:
             self.trainer = cast("Trainer", OwnLayers(self.trainer, task, self.private))
         self.journal = Journal(self.private, task.id)
-        self.training = TrainingTask.from_spec(task)
+        is_secret = runs_own_code(self.trainer) and not options.public_seed
+        self.seeds = Seeds(task, self.msp_id, self.private if is_secret else None)
+        self.training = replace(TrainingTask.from_spec(task), evaluation_seed=None if is_secret else 0)
         self.models = CommittedModels(self.ledger, self.reader, task)
         self.weights = Weights(self.ledger, task.id)
         self.approval = options.approval
@@ -230,6 +235,10 @@ class JobContext:
         """The tracker of spent privacy budgets; None unless this organisation trains with DP noise in this task."""
         spends = self.task.privacy is not None and self.msp_id in self.task.trainers
         return self.organisation.spending if spends else None
+
+    def evaluating_in(self, round_: Round) -> TrainingTask:
+        """Return the training settings for the trainer's `evaluate`, with the seed of this round."""
+        return replace(self.training, evaluation_seed=self.seeds.evaluation(round_.j, round_.number))
 
     def outage_ended(self) -> float:
         """Return when the ledger's last outage ended, by `time.monotonic`."""

@@ -9,7 +9,9 @@ from fabric_fl._waivers import waived
 from fabric_fl.data import DataSpec
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext, OrganisationContext
+from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.trainer import runs_own_code
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.newer_tasks import require_understood
 from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, has_rounded_counts, name_of
@@ -38,6 +40,8 @@ def require_ready(context: JobContext) -> None:
     waived(context.options.accept)  # A misspelt name must not show only in round 3.
     require_understood(task, "your job cannot take part")
     _require_role(member, task)
+    if context.options.public_seed:
+        _check_public_seed(context)
     if not context.options.without_noise:
         _require_noise(member, task)
     if context.spending is not None:
@@ -76,6 +80,21 @@ def _require_role(member: OrganisationContext, task: Task) -> None:
     elected = {*electorate.validators, *(validator for vote in electorate.votes for validator in vote.validators)}
     if member.msp_id not in elected:
         raise NotNamedError(f"the task {task.id} names {member.msp_id} neither as trainer nor as validator")
+
+
+def _check_public_seed(context: JobContext) -> None:
+    """Reject public seeds in a task with noise. In any other, warn an organisation whose own code gets them."""
+    task = context.task
+    if task.privacy is not None:
+        raise OptionError(
+            f"{task.id} has `privacy`, and with `public_seed` anyone could subtract noise that is drawn from the seed",
+            remedy="Leave out `public_seed`.",
+        )
+    if runs_own_code(context.trainer):
+        context.notify(
+            f"The seeds of {task.id} are public, so that it can be reproduced. Anyone can compute and subtract any "
+            "noise that your code draws from them. For secret seeds, pass `public_seed=False`."
+        )
 
 
 def _require_noise(member: OrganisationContext, task: Task) -> None:

@@ -22,7 +22,7 @@ import numpy as np
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.local_state import LocalState
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, runs_own_code
 from fabric_fl.learning.trainer_checks import train_and_validate, validate_gradient
 from fl_chaincode.records import Task
 
@@ -78,6 +78,7 @@ class OwnLayers:
 
     def __init__(self, trainer: Trainer, task: Task, private: Path) -> None:
         self._trainer, self._patterns, self._state = trainer, task.own or (), _own_layer_store(task, private)
+        self.runs_own_code = runs_own_code(trainer)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Train all layers, store the personalisation layers, and return the update with zeros in their place."""

@@ -54,6 +54,7 @@ class TrainingTask:
         round: In `train`, the number of the model that is being trained, from 1. `learning_rate` is this round's.
         correction: During `train` with `scaffold`, the tensors to subtract from the gradients, by the weights' names.
         is_alone: During `train`, whether a local model is being trained for comparison, instead of the federated model.
+        evaluation_seed: In `evaluate`, the seed of all evaluations in a round of a job; None outside a job.
     """
 
     kind: str
@@ -77,6 +78,7 @@ class TrainingTask:
     round: int = field(default=1, compare=False)
     correction: Tensors | None = field(default=None, compare=False, repr=False)
     is_alone: bool = field(default=False, compare=False)
+    evaluation_seed: int | None = field(default=None, compare=False, repr=False)
 
     def for_round(self, number: int, correction: Tensors | None = None) -> Self:
         """Return these settings for the round that trains model `number`, with its decayed learning rate.
@@ -171,6 +173,8 @@ class Trainer(Protocol):
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Train from these weights. The same arguments give the same result, unless the task asks for noise.
+
+        A custom trainer gets a `seed` that follows from the organisation's secret, so others cannot compute it.
 
         Raises:
             LearningError: The data or the model cannot be used, or training diverged.
@@ -337,10 +341,20 @@ def abilities(trainer: Trainer) -> Abilities:
     return Abilities(**members)
 
 
-def training_seed(task: str, round: int, participant: str) -> int:  # noqa: A002 - the protocol's word
-    """Return the 63-bit random seed for an organisation's local training, a hash of task ID, round and its MSP ID.
+def runs_own_code(trainer: Trainer) -> bool:
+    """Return whether a trainer is a custom one, or calls the user's `fit` or client."""
+    return not is_built_in(trainer) or getattr(trainer, "runs_own_code", False)
 
-    Training after a restart thus uses the same seed.
+
+def is_built_in(trainer: Trainer) -> bool:
+    """Return whether a trainer's class is one of fabric-fl's own, and not a user's subclass of one."""
+    return type(trainer).__module__.startswith("fabric_fl.")
+
+
+def training_seed(task: str, round: int, participant: str) -> int:  # noqa: A002 - the protocol's word
+    """Return the public 63-bit seed of built-in training, a hash of the task's ID, the round and the MSP ID.
+
+    Training after a restart thus uses the same seed. Any member can compute it, so noise must not be drawn from it.
     """
     return int(H("fl/train/v1", task, round, participant)[:16], 16) >> 1
 

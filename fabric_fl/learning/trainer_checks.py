@@ -16,7 +16,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.delta import align_to_weights
 from fabric_fl.learning.errors import DataError, LearningError, TrainerError
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, is_built_in
 
 logger = logging.getLogger(__name__)
 
@@ -135,7 +135,7 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
     Raises:
         LearningError: The result of `evaluate` or the held-out data cannot be used.
     """
-    if type(trainer).__module__.startswith("fabric_fl."):
+    if is_built_in(trainer):
         return
     method = _method_label(trainer, "evaluate")
     if not hasattr(trainer, "evaluate"):

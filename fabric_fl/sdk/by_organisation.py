@@ -45,6 +45,18 @@ def options_by_organisation(
     return own
 
 
+def mark_shared_model(model: Any, own: Mapping[str, dict[str, Any]], name_of: Callable[[str], str]) -> None:
+    """Mark each organisation's copy of `model`, if that is one object for all, as equal to the others' copies.
+
+    Their constant arrays then fit together, even if the creator's differ.
+    """
+    from fabric_fl.learning.own_code.models import SharedModel, is_builder
+
+    if model is not None and not is_builder(model) and _by_name("model", model, name_of) is None:
+        for options in own.values():
+            options["model"] = SharedModel(options["model"])
+
+
 def _by_name(option: str, value: Any, name_of: Callable[[str], str]) -> dict[str, Any] | None:
     """Return an option given per organisation as a dict keyed by registered names; None if it is one value for all.
 

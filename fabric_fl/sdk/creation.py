@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext
 from copy import deepcopy
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -56,6 +57,8 @@ class Creator:
         given = {**fields, "id": task, "trainers": fields.get("trainers") or trainers}
         with offering_own_code() if _could_be_own_code(model, fields) else nullcontext():
             draft = draft_of(model, given, partial(fetch_model, self._ledger, self._reader))
+        if existing is not None and kind_of(existing.model.kind).own_code:
+            draft = _with_checksums_of(existing, draft)
         draft, notes = checked_draft(self._ledger, self._msp_id, draft, accept=accept)
         if existing is not None and not isinstance(model, Mapping) and self._differs_only_in_weights(draft, existing):
             self._notify(
@@ -154,6 +157,22 @@ class Creator:
                 f"the task {name} exists with other fields, layer names or initial weights, and a task never changes",
                 remedy=f"{further} To start again, choose another ID.",
             ) from None
+
+
+def _with_checksums_of(existing: Task, draft: TaskDraft) -> TaskDraft:
+    """Return the draft with the architecture of an existing task of own code, if they differ only in checksums.
+
+    A script that runs again may draw other random arrays, and a task of an earlier version has no checksums.
+    """
+    from fabric_fl.learning.own_code.architecture import Architecture
+
+    model = draft.spec["model"]
+    if model["kind"] != existing.model.kind:
+        return draft
+    wanted, known = map(Architecture.from_text, (model["architecture"], existing.model.architecture))
+    if replace(wanted, checksums=known.checksums) != known:
+        return draft
+    return replace(draft, spec=draft.spec | {"model": model | {"architecture": existing.model.architecture}})
 
 
 def _could_be_own_code(model: Any, fields: Mapping[str, Any]) -> bool:

@@ -123,7 +123,8 @@ class LocalNetwork(Mapping[str, Participant]):
     def train(self, task: str, data: Any = None, *, holdout: Any = None, **options: Any) -> Result:
         """Let all organisations of a task take part until it has ended.
 
-        If one of them fails, all stop, and its error is raised. Calling this again continues the task.
+        If one of them fails, all stop, and its error is raised. Calling this again continues the task. If the task has
+        a `seed` and no `privacy`, `public_seed` is true by default, so that the digests can be reproduced.
 
         Args:
             task: ID of the task.
@@ -162,11 +163,12 @@ class LocalNetwork(Mapping[str, Participant]):
         self._notices.forget()
         shown = options.pop("progress", None)
         stop = options.pop("stop", None) or threading.Event()
+        seeds = {"public_seed": record.seed is not None and record.privacy is None}
         chosen, caller = self._options_and_callback_thread(options, record, given, held_out) if options else ({}, None)
         jobs: dict[str, Callable[[], Any]] = {}
         for name, me in self.items():
             if me.msp_id in (*record.trainers, *record.validators):
-                own = {"holdout": held_out.get(name), **chosen.get(name, {})}
+                own = {"holdout": held_out.get(name), **seeds, **chosen.get(name, {})}
                 jobs[name] = partial(me.train, task, given.get(name), stop=stop, progress=False, **own)
             elif me.msp_id == record.sponsor and record.id != task:
                 jobs[name] = partial(me.await_task, task, record, stop)
@@ -204,7 +206,7 @@ class LocalNetwork(Mapping[str, Participant]):
         The organisations train in separate threads. The `CallerThread` runs their `on_round` callbacks in the user's
         thread.
         """
-        from fabric_fl.sdk.by_organisation import options_by_organisation
+        from fabric_fl.sdk.by_organisation import mark_shared_model, options_by_organisation
         from fabric_fl.sdk.rounds import CallerThread
 
         trainers = [name for name, me in self.items() if me.msp_id in task.trainers]
@@ -215,6 +217,8 @@ class LocalNetwork(Mapping[str, Participant]):
         chosen = self._keyed_by_task_member(
             options_by_organisation(options, training, scoring, self._registered_name), "an option", task
         )
+        if kind_of(task.model.kind).own_code:
+            mark_shared_model(options.get("model"), chosen, self._registered_name)
         caller, calling = CallerThread(), [own for own in chosen.values() if "on_round" in own]
         for own in calling:
             own["on_round"] = caller.relayed(own["on_round"])

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.aggregation.millionths import ERROR_METRICS
+from fabric_fl.aggregation.quantisation import USUAL_BOUND, USUAL_F
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
 
@@ -130,7 +131,8 @@ FIELDS: Mapping[str, TaskField] = {
         private={"learning_rate": "1", "epochs": 5},  # few large steps: each one is paid with noise
     ),
     "seed": TaskField(
-        "a whole number that decides the order of examples and the selection of trainers; never masks or noise",
+        "a whole number that decides the selection of trainers and the order of examples in built-in training; never "
+        "masks or noise. It seeds own code only in `network.train`, or with `public_seed`",
         otherwise="the `id` decides them",
     ),
     "own": TaskField(
@@ -145,7 +147,7 @@ FIELDS: Mapping[str, TaskField] = {
         "your own Keras or PyTorch model, every other kind, and tasks with `policy` or `privacy`",
     ),
     "quantisation": TaskField(
-        "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": 24, "bound": 1 << 30}
+        "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": USUAL_F, "bound": USUAL_BOUND}
     ),
     "max_examples": TaskField("for how many examples an update counts at most", 1_000_000),
     "metrics": TaskField("what validators measure besides loss and accuracy, such as [auc]", otherwise="nothing else"),

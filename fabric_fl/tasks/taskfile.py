@@ -34,6 +34,7 @@ from fabric_fl.learning.registry import (
 )
 from fabric_fl.plugins import KindOptionError
 from fabric_fl.tasks.dp_calibration import read_privacy
+from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.taskfields import FIELDS, LEDGER_NAMES, NO_RULE, RECOMMENDED_SCORING, with_defaults
 from fabric_fl.tasks.taskgroup import CURVES
 from fabric_fl.tasks.training_checks import require_measured, require_own_layers, require_training
@@ -276,11 +277,8 @@ def _build_draft(
                 f"leave it out: a task of the kind {model['kind']} publishes totals, to which no noise is added. "
                 "`fabric-fl docs privacy` says what they reveal"
             )
-        if kind_of(model["kind"]).own_code:
-            raise fields["privacy"].error(
-                "nobody can vouch for the noise of an organisation's own code. For noise, let the task describe the "
-                "training: pass the model itself and a `loss`, instead of `weights_of(model)`"
-            )
+        if described is not None and described.noise_obstacle:
+            raise fields["privacy"].error(described.noise_obstacle)
         spec["privacy"] = read_privacy(fields["privacy"], spec, earlier.privacy if earlier else None)
         if terms is not None and terms.counts is None and terms.schema.unscaled:
             exact = "the initial counts are exact, and the privacy budget does not cover them"
@@ -289,6 +287,8 @@ def _build_draft(
             notes = (*notes, fields["privacy"].remark(f"{exact}; {usual}: {unscaled}"))
     with _errors_at(fields.get("training", root)):
         require_training(spec)
+    spec["server"], warnings = with_statistics(spec, initial)
+    notes = (*notes, *map(fields.get("server", root).remark, warnings))
     if "own" in fields:
         spec["own"] = [pattern.string(r"\S{1,200}", "a pattern such as head.*") for pattern in fields["own"].sequence()]
     if "own" in spec:

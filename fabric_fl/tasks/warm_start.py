@@ -68,12 +68,5 @@ def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, 
     task, spec = committed.task, committed.task.model
     if not kind_of(spec.kind).continues:
         raise fields["from"].error(f"{task.id} has a model of the kind {spec.kind}, which cannot be trained further")
-    # Running statistics need the server step that the earlier task was given for them.
-    has_statistics = any(name.endswith("running_var") for name in committed.tensors.names)
-    if kind_of(spec.kind).own_code:
-        from fabric_fl.learning.own_code.architecture import Architecture
-
-        has_statistics = bool(Architecture.from_text(spec.architecture).statistics)
-    fixed = {"server": task.server.to_json()} if has_statistics else {}
-    described = ModelDescription(spec.kind, spec.architecture, spec.loss, committed.weights, fixed)
+    described = ModelDescription(spec.kind, spec.architecture, spec.loss, committed.weights)
     return described, None if task.data is None else DataSpec.from_text(task.data), task

@@ -25,6 +25,7 @@ from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import privacy_sentences
 from fabric_fl.tasks.create import checked_draft
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
+from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical
@@ -122,7 +123,10 @@ def draft_from_form(
                 code="FL-MODEL-KIND",
                 remedy="Write a task file, which takes five lines, and run `fabric-fl task create FILE`.",
             )
-        return TaskDraft(spec, b"" if blob is None else blob(Task.from_json(like)))
+        if blob is None:
+            return TaskDraft(spec, b"")
+        initial = blob(Task.from_json(like))
+        return TaskDraft(spec | {"server": with_statistics(spec, initial)[0]}, initial)
     columns = values.get("columns", "").strip()
     if columns and values.get("template", TABLE) == TABLE:
         schema = schema_of(loads(columns, "the columns", SchemaError))

@@ -7,7 +7,7 @@ import pytest
 from own_keras import DATA, OwnKerasChecks, X
 from own_tasks import EXAMPLES, OwnTask
 
-from fabric_fl.learning import DataError
+from fabric_fl.learning import DataError, ModelError
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.tff.runtime import tensorflow
@@ -54,6 +54,37 @@ def test_jax_gets_its_own_arrays_and_may_sort_the_keys(tmp_path):
     assert OwnTask(tmp_path, model).update(X, model=model, fit=fit).delta.flat() == pytest.approx(
         np.append(X.mean(axis=0), 1), rel=1e-5
     )
+
+
+def test_a_vocabulary_must_be_the_creators(keras, tmp_path):
+    def build(*words):
+        vectorise = keras.layers.TextVectorization(vocabulary=words, output_sequence_length=1, name="words")
+        layers = [keras.Input((1,), dtype="string"), vectorise, keras.layers.Embedding(4, 1), keras.layers.Flatten()]
+        (model := keras.Sequential(layers)).compile("sgd", "mse")
+        return model
+
+    def fit(model, job):
+        model.train_on_batch(*job.data)
+
+    data, task = (np.array([["good"]]), np.ones(1)), OwnTask(tmp_path, build("good", "bad"))
+
+    with pytest.raises(ModelError, match="words/vocabulary differs"):
+        task.update(data, model=build("bad", "good"), fit=fit)
+    assert np.flatnonzero(task.update(data, model=build("good", "bad"), fit=fit).delta.flat()).tolist() == [2]
+
+
+def test_tensorflow_draws_anew_in_each_round_and_repeats_its_eager_numbers_for_a_seed(tmp_path):
+    tf, line = tensorflow(), [np.zeros(2)]
+    traced = tf.function(lambda: tf.random.normal(()))
+    task = OwnTask(tmp_path, line)
+    trainer = task.trainer(X, model=line, fit=lambda model, job: [np.array([tf.random.normal(()), traced()])])
+
+    eager, of_function = np.array(
+        [trainer.train(task.training, task.initial, seed).delta.flat() for seed in (91, 92, 93, 92)]
+    ).T
+
+    assert len(set(eager[:3])) == len(set(of_function[:3])) == 3
+    assert eager[3] == eager[1]
 
 
 def test_the_own_keras_example_runs(keras, capsys):

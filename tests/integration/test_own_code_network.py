@@ -1,5 +1,6 @@
 """Own code on a local network: the same sums, scores and masks as any task; options by organisation; `on_round`."""
 
+import json
 import pickle
 import re
 import threading
@@ -13,7 +14,7 @@ from safetensors.numpy import load_file
 
 import fabric_fl as fl
 from fabric_fl.cli import main
-from fabric_fl.learning import ModelError, describe_mlp
+from fabric_fl.learning import ModelError, TrainerError, describe_mlp
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.models import CommittedModels
@@ -197,11 +198,53 @@ def test_calls_that_need_predictions_say_that_only_own_code_has_them(network, tr
             call()
 
 
-def test_continuing_a_task_with_batch_statistics_needs_fedavg(network):
-    network["North"].create_task("norm", fl.weights_of({"batch_stats": {"var": np.ones(2)}}))
+@pytest.mark.parametrize("fields", [{}, {"masking": {"groups": 1}}], ids=["plain", "masked"])
+def test_running_statistics_get_the_plain_mean_under_momentum_also_in_a_continued_task(network, fields):
+    model, name = {"w": np.zeros(1), "batch_stats": {"var": np.ones(2)}}, f"norm-{len(fields)}"
+    options = {"rounds": 2, "scoring": {"rule": "none"}, "accept": True, **fields}
 
-    with pytest.raises(TaskFileError, match="fedavg"):
-        network["North"].create_task("more", {"from": "norm"}, server={"step": "fedadam"})
+    def fit(model, job):
+        return {"w": model["w"] + 1, "batch_stats": {"var": np.full(2, len(job.data[1]) / 1000)}}
+
+    network["North"].create_task(name, fl.weights_of(model), server={"step": "fedavgm", "momentum": 0.5}, **options)
+    first = network.train(name, DATA, model=model, fit=fit, accept=True).model
+    network["North"].create_task(f"{name}-2", {"from": name}, server={"step": "fedavg", "learning_rate": 3}, **options)
+    second = network.train(f"{name}-2", DATA, model=model, fit=fit, accept=True).model
+
+    assert (first["w"], second["w"]) == (pytest.approx(1 + 1.5, abs=1e-5), pytest.approx(2.5 + 3 + 3, abs=1e-5))
+    for trained in (first, second):  # (40² + 60² + 100²) / 200 / 1000
+        assert trained["batch_stats"]["var"] == pytest.approx(0.076, abs=1e-6)
+    audit = CliRunner().invoke(main, ["audit", name, "--profile", str(network["East"].profile)])
+    assert audit.exit_code == 0, audit.output
+
+
+def test_clipping_stops_the_job_and_the_quantisation_that_it_names_gives_the_right_model(network):
+    prices, north = np.array([50_000.0, 0.5, 200_000.0]), network["North"]
+    options = {"model": {"price": np.zeros(3)}, "fit": lambda model, job: {"price": prices}, "examples": 10}
+    north.create_task("clipped", fl.weights_of(options["model"]), rounds=1, scoring={"rule": "none"})
+    with pytest.raises(TrainerError, match=r"changed the array 'price' by 2e\+05, .* clip that to 64") as raised:
+        network.train("clipped", **options)
+    assert north.ledger.updates("clipped", 1) == ()
+
+    quantisation = json.loads(re.search(r"quantisation=(\{.*\})", raised.value.remedy)[1])
+    north.create_task("wide", {"from": "clipped"}, quantisation=quantisation)
+
+    assert network.train("wide", **options).model["price"].tolist() == prices.tolist()
+
+
+def test_one_model_for_all_may_have_other_constants_than_the_creators_but_separate_ones_may_not(network):
+    def model(*order):
+        return {"w": np.zeros(2), "order": np.array(order)}
+
+    def fit(model, job):
+        return model | {"w": model["w"] + model["order"]}
+
+    for name in ("shared", "separate", "shared"):  # A script that runs again may draw other constants.
+        network["North"].create_task(name, fl.weights_of(model(len(network["North"].ledger.tasks()), 0)), rounds=1)
+
+    assert network.train("shared", model=model(0, 1), fit=fit, examples=5).model["w"].tolist() == [0, 1]
+    with pytest.raises(ModelError, match="your model's order differs"):
+        network.train("separate", model={name: model(0, 1) for name in NAMES}, fit=fit, examples=5)
 
 
 def test_approvers_read_that_the_records_of_own_code_are_not_compared(network, trained):

@@ -46,10 +46,7 @@ def fit(net, job, steps=1):
 def test_only_trainable_weights_and_statistics_are_sent_and_frozen_weights_stay(tmp_path):
     task, own = OwnTask(tmp_path, with_frozen_base()), with_frozen_base()
 
-    def unfreezing(net, job):
-        fit(net.requires_grad_(True).train(), job)
-
-    task.update((X, Y), model=own, fit=unfreezing)
+    task.update((X, Y), model=own, fit=lambda net, job: fit(net.train(), job))
 
     assert task.names == [
         "2.weight",
@@ -64,7 +61,7 @@ def test_only_trainable_weights_and_statistics_are_sent_and_frozen_weights_stay(
     assert task.record.server.step == "fedavg"
     assert torch.equal(own[0].weight, network()[0].weight)
     assert not own[1].running_mean.any()
-    with pytest.raises(ModelError, match="frozen weights are not those"):
+    with pytest.raises(ModelError, match=r"frozen weights are not those .*: 0\.weight and 1 more"):
         task.trainer((X, Y), model=with_frozen_base(seed=1), fit=fit)
 
 

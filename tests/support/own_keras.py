@@ -95,3 +95,63 @@ class OwnKerasChecks:
         model = task.trainer(DATA, model=lambda: adapted(X + 5), fit=fit).module(task.training, task.initial)
 
         assert np.allclose(model.predict_on_batch(X), created.predict_on_batch(X), atol=1e-5)
+
+    @pytest.mark.parametrize("reseeds", [False, True])
+    def test_dropout_differs_in_each_round_also_between_evaluations(self, keras, tmp_path, reseeds):
+        def build():
+            model = keras.Sequential([keras.Input((64,)), keras.layers.Dropout(0.5), keras.layers.Dense(1)])
+            model.compile(keras.optimizers.SGD(0.001), "mse")
+            return model
+
+        def one_step(model, job):
+            if reseeds:
+                keras.utils.set_random_seed(job.seed)
+            model.train_on_batch(*job.data)
+
+        data, task = (np.ones((1, 64), "f4"), np.full(1, 9, "f4")), OwnTask(tmp_path, build())
+        evaluate = lambda model, data: model.test_on_batch(*data, return_dict=True)  # noqa: E731
+        trainer, kept = task.trainer(data, data, model=build, fit=one_step, evaluate=evaluate), []
+        for number, seed in enumerate([5, 6, 7, 8], 1):
+            update = trainer.train(task.training.for_round(number), task.initial, seed + 10 * reseeds).delta
+            kept.append(tuple(update.arrays()[0].ravel() != 0))
+            trainer.evaluate(task.training, task.initial)
+
+        assert len(set(kept)) == 4
+
+    def test_an_unfrozen_layer_stops_the_job_unless_it_is_sent(self, keras, tmp_path):
+        def unfreezing(model, job):
+            model.layers[0].trainable = True
+            model.compile(keras.optimizers.SGD(0.01), "mse")
+            fit(model, job)
+
+        with pytest.raises(TrainerError, match=r"has changed \S*dense\S*/kernel and 5 more"):
+            OwnTask(tmp_path, pretrained(keras)).update(DATA, model=pretrained(keras), fit=unfreezing)
+
+        created = pretrained(keras)
+        task = OwnTask(tmp_path, created, {"send": [f"*{layer.name}/*" for layer in created.layers[0].layers]})
+        assert task.update(DATA, model=pretrained(keras), fit=unfreezing).delta.arrays()[0].any()
+        assert len(task.names) == 12
+
+    def test_returned_weights_are_sent_as_a_list_and_as_a_model(self, keras, tmp_path):
+        task = OwnTask(tmp_path, pretrained(keras))
+
+        def best_epoch(as_model):
+            def fit(model, job):
+                best = model.get_weights()
+                best[-1] = best[-1] + 1
+                model.layers[-1].bias.assign([5.0])
+                (other := pretrained(keras)).set_weights(best)
+                return other if as_model else best
+
+            return fit
+
+        for as_model in (False, True):
+            update = task.update(DATA, model=pretrained(keras), fit=best_epoch(as_model)).delta
+            assert update.flat().tolist() == [0] * (update.size - 1) + [-1]
+
+    def test_a_model_that_has_reached_its_last_epoch_is_rejected(self, keras, tmp_path):
+        def up_to_one_epoch(model, job):
+            model.fit(*job.data, initial_epoch=job.round - 1, epochs=1, verbose=0)
+
+        with pytest.raises(TrainerError, match="no optimizer step and changed no weight in round 2"):
+            OwnTask(tmp_path, pretrained(keras)).rounds(2, DATA, model=pretrained(keras), fit=up_to_one_epoch)

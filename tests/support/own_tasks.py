@@ -1,5 +1,6 @@
 """Trainers for own code, without a ledger."""
 
+import itertools
 import subprocess
 import sys
 from pathlib import Path
@@ -7,6 +8,7 @@ from pathlib import Path
 import fabric_fl as fl
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.factory import trainer_for_task
+from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.tasks.arguments import draft_of
@@ -14,17 +16,19 @@ from fl_chaincode import canonical
 from fl_chaincode.training.spec_parser import specification
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
+_SEEDS = itertools.count(1000)
 
 
 class OwnTask:
-    """A task from `weights_of(model)` with these fields, whose private folder is `private`."""
+    """A task from `weights_of(model, **patterns)` with these fields, whose private folder is `private`."""
 
-    def __init__(self, private, model, **fields):
-        described = fl.weights_of(model)
+    def __init__(self, private, model, patterns=None, **fields):
+        described = fl.weights_of(model, **patterns or {})
         draft = draft_of(described, {"id": "own", "trainers": ["Org1MSP", "Org2MSP", "Org3MSP"], **fields})
         self.record = specification("task", canonical.encode(draft.spec).decode())
         self.training, self.initial = TrainingTask.from_spec(self.record), described.initial
-        self.site = Site("North", LocalMetrics(private, "own"))
+        self.site = Site("North", LocalMetrics(private, "own"), local=LocalState(private / "local"))
+        self.notes = draft.notes
 
     @property
     def names(self):
@@ -38,6 +42,12 @@ class OwnTask:
 
     def update(self, data=None, holdout=None, seed=1, **options):
         return self.trainer(data, holdout, **options).train(self.training, self.initial, seed)
+
+    def rounds(self, count, data=None, holdout=None, **options):
+        """Return the updates of one trainer in several rounds, each from the initial model and with its own seed."""
+        trainer = self.trainer(data, holdout, **options)
+        numbers = range(1, count + 1)
+        return [trainer.train(self.training.for_round(j), self.initial, next(_SEEDS)).delta for j in numbers]
 
 
 def accuracy_of_example(name):

@@ -45,7 +45,7 @@ class DivergenceCheck:
             return False
         if round_.number not in self._judged:
             try:
-                before, after = self._holdout_loss(base), self._holdout_loss(model)
+                before, after = self._holdout_loss(round_, base), self._holdout_loss(round_, model)
             except DataError as error:
                 if error.code != "FL-DATA-HOLDOUT":  # without held-out records, no model can be judged
                     raise
@@ -63,13 +63,13 @@ class DivergenceCheck:
                 self._cancel_after_repeated_divergence(round_.number)
         return self._judged[round_.number]
 
-    def _holdout_loss(self, file: BlobFile) -> float:
+    def _holdout_loss(self, round_: Round, file: BlobFile) -> float:
         """Return a model's loss on this organisation's held-out records; infinity if it is NaN."""
         if file.digest in self._losses:
             return self._losses[file.digest]
         context = self._context
         model = read_model(file.path, file.digest, file.size, file.verified)
-        loss = evaluate_and_validate(context.trainer, context.training, model)["loss"]
+        loss = evaluate_and_validate(context.trainer, context.evaluating_in(round_), model)["loss"]
         return math.inf if math.isnan(loss) else loss
 
     def _cancel_after_repeated_divergence(self, number: int) -> None:

@@ -47,6 +47,7 @@ class Scorer:
     def __init__(self, context: JobContext, worker: AggregationWorker) -> None:
         self._context = context
         self._worker = worker
+        self._training = context.training  # with the seed of the round that is being scored
         self._scored: dict[int, tuple[Row, ...]] = {}  # the latest round's updates, for comparison with the next
         self._held = Held()
         self._examples: int | None = None  # of the holdout, which stays the same
@@ -66,7 +67,7 @@ class Scorer:
         entry = context.journal.scores(round_.number, round_.attempt)
         if entry is not None and entry.result == result.result:
             return entry
-        began = time.monotonic()
+        began, self._training = time.monotonic(), context.evaluating_in(round_)
         try:
             scored = (
                 self._gradient_based_scores(round_, inputs, result)
@@ -95,7 +96,7 @@ class Scorer:
         The other updates include those of the last committed round and of aborted rounds. The estimate uses the
         gradient on the held-out records if the `Trainer` object provides it, and otherwise differences between losses.
         """
-        trainer, task = self._context.trainer, self._context.training
+        trainer, task = self._context.trainer, self._training
         method = abilities(trainer).holdout_gradient
 
         def gradient(model: ModelBlob) -> Tensors:
@@ -151,7 +152,7 @@ class Scorer:
 
     def _holdout_metrics(self, model: ModelBlob) -> dict[str, float]:
         """Evaluate a model on this organisation's held-out records, and return the validated metrics."""
-        return evaluate_and_validate(self._context.trainer, self._context.training, model)
+        return evaluate_and_validate(self._context.trainer, self._training, model)
 
     def _fetch_included_updates(self, model: Model) -> tuple[Row, ...]:
         """Return the updates that were included in `model`, omitting those that no store has any more."""

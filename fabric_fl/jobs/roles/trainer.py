@@ -16,13 +16,19 @@ from fabric_fl.jobs.journal import UpdateEntry, new_nonce
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import hand_over, own_update
-from fabric_fl.learning import DataError, ModelError, TrainResult, make_update, training_seed
+from fabric_fl.learning import DataError, ModelError, TrainResult, make_update
 from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 from fabric_fl.learning.personalisation import inherit_own_layers, tasks_with_own_layers
 from fabric_fl.learning.privacy.noise_trial import BaselineComparison, compare_with_baseline, run_noise_trial
+from fabric_fl.learning.quantisation_check import require_representable
 from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.learning.trainer import abilities
-from fabric_fl.learning.trainer_checks import check_trainer_outputs, require_change, train_and_validate
+from fabric_fl.learning.trainer_checks import (
+    check_trainer_outputs,
+    evaluate_and_validate,
+    require_change,
+    train_and_validate,
+)
 from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.hashes import update_commitment
 from fl_chaincode.records import Round
@@ -160,7 +166,7 @@ class TrainerRole:
         """Return whether this round's update is saved, or the `Trainer` object can supply it without blocking."""
         if self._context.journal.update(round_.number) is not None:
             return True
-        return self._is_trainer_ready(round_.j - 1, self._seed(round_.j, round_.number))
+        return self._is_trainer_ready(round_.j - 1, self._context.seeds.training(round_.j, round_.number))
 
     def _is_trainer_ready(self, number: int, seed: int | None = None) -> bool:
         """Return whether the `Trainer` object can work on global model `number` now, without blocking the job's loop.
@@ -175,15 +181,6 @@ class TrainerRole:
         if self._awaited is None or self._awaited[0] != number:
             self._awaited = (number, self._context.models.read(number))
         return bool(answers(self._context.training.for_round(number + 1), self._awaited[1], seed))
-
-    def _seed(self, j: int, number: int) -> int:
-        """Return the random seed for local training in round `number`, which produces global model `j`.
-
-        In a masked task the seed depends on `j` and not on the round, so that repeating an aborted round uses the same
-        seed.
-        """
-        context = self._context
-        return training_seed(context.task.lot, number if context.task.masking is None else j, context.msp_id)
 
     def _join(self, status: TaskStatus) -> None:
         """Check that this organisation's `Trainer` object and data fit the task, then join the task on the ledger."""
@@ -294,7 +291,8 @@ class TrainerRole:
                 f"{type(self._context.trainer).__name__} lacks",
                 code="FL-PRIVACY-TRAINER",
                 remedy="Take part with a trainer that adds it: NumpyTrainer, TFFTrainer, KerasTrainer, or TorchTrainer "
-                "without a custom loop or loss. Or ask for a task without `privacy`.",
+                "without a custom loop or loss. In a task from `weights_of`, a PyTorch `fit` gets it from "
+                "`job.private`. Or ask for a task without `privacy`.",
             )
 
     def _check_trainer_metrics(self, model: ModelBlob) -> None:
@@ -403,11 +401,16 @@ class TrainerRole:
         training = context.training.for_round(
             j, None if self._scaffold is None else self._scaffold.correction(j, model)
         )
-        result = train_and_validate(context.trainer, training, model, self._seed(j, number))
+        result = train_and_validate(context.trainer, training, model, context.seeds.training(j, number))
         if not kind_of(training.kind).adapter:  # The totals of an analysis can be zero.
             require_change(context.trainer, training, result)
+        if organisation := getattr(context.trainer, "own_code_of", None):
+            require_representable(context.task, j, model, result.delta, f"`fit` of {organisation}", self._holdout_loss)
         context.done("trained", number)
         return result
+
+    def _holdout_loss(self, model: ModelBlob) -> float:
+        return evaluate_and_validate(self._context.trainer, self._context.training, model)["loss"]
 
     def _submit(self, round_: Round, entry: UpdateEntry) -> None:
         """Submit this organisation's update to a round, by recording a hash of the update on the ledger.

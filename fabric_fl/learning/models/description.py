@@ -13,9 +13,6 @@ from fabric_fl.aggregation import ModelBlob, digest, encode
 from fabric_fl.data import DataSpec
 from hlf.osutil.strictyaml import Field
 
-PLAIN_MEAN = {"step": "fedavg", "learning_rate": "1"}
-"""The server step of tasks with running statistics: any other one could make a variance negative."""
-
 
 class HasDigest(Protocol):
     """A written blob with a digest and a size, such as a `BlobFile` or a `StoredBlob`."""
@@ -37,6 +34,7 @@ class ModelDescription:
         kind: The kind of model, such as `keras`.
         architecture: The architecture, in that kind's JSON format.
         task: Fields of the task that follow from the model, such as how many rounds it takes.
+        noise_obstacle: Why the model cannot be trained with differential privacy; "" if no reason is known.
     """
 
     kind: str
@@ -44,6 +42,7 @@ class ModelDescription:
     loss: str
     initial: ModelBlob
     task: Mapping[str, Any] = field(default_factory=dict)
+    noise_obstacle: str = ""
 
     def to_spec(self, blob: HasDigest) -> dict[str, Any]:
         """Return the `model` field of a task specification, with the digest and size of the initial weights' blob."""

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field
 from typing import Any, Self
 
 import numpy as np
 
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.own_code.roles import CHOICES
 
 KIND = "weights"
 LOSS = "own"
@@ -44,13 +46,21 @@ class Architecture:
         frozen: SHA-256 of the frozen weights; empty if there are none.
         statistics: Indices of the arrays in an update that are running statistics, as in BatchNorm.
         doubles: Indices of the arrays in an update that are float64 in the creator's model.
-        unsent: The arrays that updates omit: integer arrays and tied weights.
+        unsent: The arrays that updates omit and that are not frozen: integer arrays, local arrays and tied weights.
+        checksums: The short checksums of the frozen weights, integer arrays and vocabularies, one after another.
+        chosen: The patterns that the creator has given to `weights_of`, by the names of its arguments.
+        local: The places, among all of the model's arrays, of those that the creator has declared local.
+        integers: The type of each array in an update that holds integers or booleans, by its index.
     """
 
     frozen: str = ""
     statistics: tuple[int, ...] = ()
     doubles: tuple[int, ...] = ()
     unsent: tuple[Unsent, ...] = ()
+    checksums: str = ""
+    chosen: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    local: tuple[int, ...] = ()
+    integers: Mapping[int, str] = field(default_factory=dict)
 
     def to_text(self) -> str:
         """Return this description as the JSON text that a task stores in its `architecture` field."""
@@ -66,20 +76,32 @@ class Architecture:
         """
         try:
             fields = json.loads(text)
-            statistics, doubles = (tuple(map(int, fields.get(name, ()))) for name in ("statistics", "doubles"))
+            statistics, doubles, local = (
+                tuple(map(int, fields.get(name, ()))) for name in ("statistics", "doubles", "local")
+            )
             unsent = tuple(map(_parse_unsent_array, fields.get("unsent", ())))
-            return cls(str(fields.get("frozen", "")), statistics, doubles, unsent)
+            frozen, checksums = (str(fields.get(name, "")) for name in ("frozen", "checksums"))
+            patterns = fields.get("chosen", {})
+            chosen = {choice: tuple(map(str, patterns[choice])) for choice in CHOICES if choice in patterns}
+            integers = {int(index): _parse_type(name).name for index, name in fields.get("integers", {}).items()}
+            return cls(frozen, statistics, doubles, unsent, checksums, chosen, local, integers)
         except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
             raise ModelError(
                 f"the architecture is not one of `fabric_fl.weights_of`: {error}", code="FL-MODEL-SHAPE"
             ) from error
 
 
-def _parse_unsent_array(fields: Any) -> Unsent:
-    """Parse and validate the JSON description of a model's array that is not sent in updates."""
-    dtype, values, tied_to = np.dtype(fields["dtype"]), fields["values"], fields["tied_to"]
+def _parse_type(name: Any) -> np.dtype[Any]:
+    """Return numpy's type of this name; raise ValueError unless it is one of real numbers."""
+    dtype: np.dtype[Any] = np.dtype(name)
     if dtype.kind not in "biuf":
         raise ValueError(f"an array has the type {dtype}")
+    return dtype
+
+
+def _parse_unsent_array(fields: Any) -> Unsent:
+    """Parse and validate the JSON description of a model's array that is not sent in updates."""
+    dtype, values, tied_to = _parse_type(fields["dtype"]), fields["values"], fields["tied_to"]
     if values is not None:
         values = np.array(values, dtype).tolist()
     return Unsent(int(fields["place"]), dtype.name, values, None if tied_to is None else int(tied_to))

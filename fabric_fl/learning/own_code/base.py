@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import secrets
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from numbers import Integral
@@ -15,15 +16,21 @@ from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
 from fabric_fl.aggregation.millionths import ERROR_METRICS
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, ModelError, TrainerError, TrainingError
+from fabric_fl.learning.own_code.accounting import Account
 from fabric_fl.learning.own_code.architecture import Architecture
+from fabric_fl.learning.own_code.arrays import as_array
+from fabric_fl.learning.own_code.idle_fit import IdleFitCheck
+from fabric_fl.learning.own_code.local_arrays import LocalArrays
 from fabric_fl.learning.own_code.local_metrics import numbers_in
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.own_code.weights import shape_difference, without_index
-from fabric_fl.learning.seeding import seed_tensorflow, seeded
+from fabric_fl.learning.seeding import TENSORFLOW_SEEDS, ConstantSeedCheck, seeded
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
 from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
+
+_SEEDS = 2**31  # Every library accepts a seed below this.
 
 
 class OwnCodeTrainer(ABC):
@@ -36,14 +43,23 @@ class OwnCodeTrainer(ABC):
     """
 
     corrects_drift = True  # `check` rejects the task if it cannot, and says why.
+    runs_own_code = True
 
     def __init__(self, task: Task, site: Site) -> None:
         self.task, self.site, self.own_code_of = task, site, site.name
         self._architecture = Architecture.from_text(task.model.architecture)
+        self._caller = f"`fit` of {site.name}"
+        self._account = Account(self._architecture.checksums, self._caller)
+        self._local_arrays = LocalArrays(site.local)
+        self._constant_seed, self._idle_fit = ConstantSeedCheck(), IdleFitCheck()
+        self._seed_outside_rounds = secrets.randbelow(_SEEDS)
 
     @abstractmethod
-    def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> tuple[list[Array], list[Array], int]:
-        """Run the user's training code; return the weights before and after it, and the number of examples."""
+    def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> tuple[list[Array], list[Any], int]:
+        """Run the user's training code; return the weights before and after it, and the number of examples.
+
+        The weights after it may be tensors of any library. The caller empties both lists, to free their memory.
+        """
 
     @abstractmethod
     def _evaluate(self, task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
@@ -82,25 +98,20 @@ class OwnCodeTrainer(ABC):
         """Call `fit`, and return the update.
 
         Raises:
-            TrainerError: `fit` has returned other shapes, or has never changed a weight.
+            TrainerError: `fit` has returned other shapes, has changed an array that is not sent, or has not trained.
             TrainingError: A weight is NaN or infinite.
         """
-        seed %= 2**31  # Every library accepts a seed in this range.
-        with seeded(seed):
-            seed_tensorflow(seed)
-            first, last, count = self._train(task, model, seed)
-        caller = f"`fit` of {self.site.name}"
-        if difference := shape_difference([array.shape for array in last], model.layout):
-            raise TrainerError(f"after {caller}, the model has {difference}")
-        names = model.tensors.names
-        if unfit := [name for name, array in zip(names, last, strict=True) if not np.isfinite(array).all()]:
-            raise TrainingError(
-                f"after {caller} in round {task.round}, the weight {without_index(unfit[0])} holds NaN or infinity",
-                remedy="Check the data for missing values, scale them, or lower the learning rate. Nothing was sent.",
-            )
-        delta = [before - after for before, after in zip(first, last, strict=True)]
-        self._require_change(task, delta, caller)
-        return TrainResult(Tensors(dict(zip(names, delta, strict=True))), count)
+        seed %= _SEEDS
+        with seeded(seed), self._idle_fit.counting_steps():
+            TENSORFLOW_SEEDS.seed(seed, is_repeatable=True)
+            with self._constant_seed.around_fit(seed):
+                first, last, count = self._train(task, model, seed)
+            if difference := shape_difference([tuple(np.shape(array)) for array in last], model.layout):
+                raise TrainerError(f"after {self._caller}, the model has {difference}")
+            # One array at a time, so that the job holds no further copy of a large model.
+            delta = {name: self._change(task, name, first.pop(0), last.pop(0)) for name in model.tensors.names}
+        self._require_change(task, list(delta.values()))
+        return TrainResult(Tensors(delta), count)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Run the user's `evaluate` on a model, and return the loss, the accuracy and the metrics that the task names.
@@ -122,9 +133,25 @@ class OwnCodeTrainer(ABC):
     def close(self) -> None:  # noqa: B027 - The organisation closes its own objects.
         """Do nothing, because the user's code closes its own objects."""
 
+    def _change(self, task: TrainingTask, name: str, before: Array, after: Any) -> Array:
+        """Return one array's values before `fit` minus those after it; raise TrainingError unless that is finite."""
+        with np.errstate(over="ignore", invalid="ignore"):
+            change: Array = before - as_array(after).astype(np.float32, copy=False)
+        if not np.isfinite(change).all():
+            raise TrainingError(
+                f"after {self._caller} in round {task.round}, the weight {without_index(name)} holds NaN or infinity",
+                remedy="Check the data for missing values, scale them, or lower the learning rate. Nothing was sent.",
+            )
+        return change
+
     def _evaluate_and_check_metrics(self, task: TrainingTask, model: ModelBlob) -> dict[str, float] | None:
-        """Run the user's `evaluate` with a fixed seed and return its validated metrics; None without a holdout."""
-        with seeded(0):  # Scores are differences of losses, so each evaluation must draw the same numbers.
+        """Run the user's `evaluate` and return its validated metrics; None without a holdout.
+
+        Scores are differences of losses, so all evaluations of a round have the same seed.
+        """
+        seed = self._seed_outside_rounds if task.evaluation_seed is None else task.evaluation_seed % _SEEDS
+        with seeded(seed):
+            TENSORFLOW_SEEDS.seed(seed, is_repeatable=False)
             returned = self._evaluate(task, model)
         if returned is None:
             return None
@@ -158,18 +185,21 @@ class OwnCodeTrainer(ABC):
                 "organisation.",
             )
 
-    def _require_change(self, task: TrainingTask, delta: Sequence[Array], caller: str) -> None:
+    def _require_change(self, task: TrainingTask, delta: Sequence[Array]) -> None:
         """Raise TrainerError if the user's `fit` has never changed a trained weight, in this round or an earlier one.
 
-        Once it has, a round without change is allowed, because `fit` may keep its best epoch.
+        Once it has, a round without change is allowed, because `fit` may keep its best epoch, unless `fit` has
+        stopped taking steps.
         """
         statistics = set(self._architecture.statistics)
         trained = [array for place, array in enumerate(delta) if place not in statistics] or delta
-        if any(array.any() for array in trained):
+        has_changed = any(array.any() for array in trained)
+        self._idle_fit.require_work(self._caller, task.round, has_changed=has_changed)
+        if has_changed:
             self.site.metrics.note_update(task.round)
         elif not self.site.metrics.has_update():
             raise TrainerError(
-                f"{caller} has changed no weight in round {task.round}",
+                f"{self._caller} has changed no weight in round {task.round}",
                 remedy="Train the model that `fit` is given, or return the trained one. Nothing was sent.",
             )
 

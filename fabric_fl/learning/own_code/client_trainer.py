@@ -14,11 +14,13 @@ from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError, OptionError, TrainerError
 from fabric_fl.learning.optimizers import settings_of
+from fabric_fl.learning.own_code.accounting import unlike_error, watch_array
+from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.base import OwnCodeTrainer
 from fabric_fl.learning.own_code.local_metrics import numbers_in
 from fabric_fl.learning.own_code.models import values_of
+from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
-from fabric_fl.learning.own_code.weights import as_array
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.learning.trainer_checks import require_count
 from fl_chaincode.records import Task
@@ -49,7 +51,7 @@ class ClientTrainer(OwnCodeTrainer):
             message = f"{task.id} does not hold its model's frozen weights, so it cannot give them to a client"
             raise ModelError(message, code="FL-MODEL-OPTION", remedy=_OWN_ARRAYS)
         self._unsent = {array.place: array for array in self._architecture.unsent}
-        self._local: dict[int, Array] = {}  # by place: the arrays that are not sent, as the client last returned them
+        self._local = self._local_arrays.stored()  # by place: the arrays that are not sent, as `fit` last returned them
         self._round = 0
         self._held_out: int | None = None
 
@@ -63,8 +65,13 @@ class ClientTrainer(OwnCodeTrainer):
 
     def module(self, _task: TrainingTask, model: ModelBlob) -> list[Array]:
         """Return a model's weights as the list of numpy arrays that a Flower-style client takes as its parameters."""
-        doubles = set(self._architecture.doubles)
-        sent = [np.array(array, "f8" if place in doubles else "f4") for place, array in enumerate(values_of(model))]
+        doubles, integers = set(self._architecture.doubles), self._architecture.integers
+        sent = [
+            np.array(np.rint(array), integers[place])
+            if place in integers
+            else np.array(array, "f8" if place in doubles else "f4")
+            for place, array in enumerate(values_of(model))
+        ]
         parameters = list(sent)
         for place, unsent in sorted(self._unsent.items()):
             if unsent.tied_to is not None and not 0 <= unsent.tied_to < len(sent):
@@ -78,21 +85,37 @@ class ClientTrainer(OwnCodeTrainer):
         """Return False: a Flower-style client cannot be given FedProx's or SCAFFOLD's loss term."""
         return False
 
-    def _train(self, task: TrainingTask, model: ModelBlob, _seed: int) -> tuple[list[Array], list[Array], int]:
+    def _train(self, task: TrainingTask, model: ModelBlob, _seed: int) -> tuple[list[Array], list[Any], int]:
         """Call the client's `fit`; return the weights before and after it, and the number of examples."""
         self._round = task.round
-        parameters = self.module(task, model)
-        expected = len(parameters)
-        trained, count, metrics = self._call_client_method("fit", parameters, task, "parameters")
-        if not isinstance(trained, list | tuple) or len(trained) != expected:
-            what = f"{len(trained)} arrays" if isinstance(trained, list | tuple) else f"a {type(trained).__name__}"
-            raise TrainerError(f"`fit` of {self.site.name} has returned {what}, and was given a list of {expected}")
-        arrays = [np.array(as_array(array)) for array in trained]
-        self._local = {place: array for place, array in enumerate(arrays) if place in self._unsent}
+        self._local |= self._local_arrays.stored(before=task.round)
+        parameters, integers = self.module(task, model), self._architecture.integers
+        expected, parts = len(parameters), self._unsent_parts(parameters)
+        is_compared = len(self.task.trainers) > 1 and not self.site.metrics.has_update()
+        with self._account.around_fit(lambda: parts, watch_array, _raise_unlike if is_compared else None):
+            trained, count, metrics = self._call_client_method("fit", parameters, task, "parameters")
+            if not isinstance(trained, list | tuple) or len(trained) != expected:
+                what = f"{len(trained)} arrays" if isinstance(trained, list | tuple) else f"a {type(trained).__name__}"
+                raise TrainerError(f"`fit` of {self.site.name} has returned {what}, and was given a list of {expected}")
+            parts = [part._replace(value=as_array(array)) for part, array in zip(parts, trained, strict=True)]
+        self._local = {place: np.array(part.value) for place, part in enumerate(parts) if place in self._unsent}
+        self._local_arrays.save(task.round, parts, self._account.changed_local)
         if numbers := numbers_in(metrics):
             self.site.metrics.log(task.round, **numbers)
-        last = [array.astype(np.float32) for place, array in enumerate(arrays) if place not in self._unsent]
-        return values_of(model), last, require_count(count, f"`fit` of {self.site.name} has returned")
+        first = [np.rint(array) if at in integers else array for at, array in enumerate(values_of(model))]
+        last = [part.value for place, part in enumerate(parts) if place not in self._unsent]
+        return first, last, require_count(count, f"`fit` of {self.site.name} has returned")
+
+    def _unsent_parts(self, parameters: list[Array]) -> list[Part]:
+        """Return the client's parameters with their roles. Only those that are not sent have their values."""
+        parts = [Part(f"{place}", None, Role.TRAINED) for place in range(len(parameters))]
+        for place, unsent in self._unsent.items():
+            if place in self._architecture.local:
+                role = Role.LOCAL
+            else:  # Any other array of floats is the second name of a weight, or the state of a metric.
+                role = Role.INTEGER if unsent.tied_to is None and parameters[place].dtype.kind != "f" else Role.TIED
+            parts[place] = Part(f"{place}", parameters[place], role)
+        return parts
 
     def _evaluate(self, task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
         """Call the client's `evaluate` and return its loss and metrics; None if it has no held-out examples."""
@@ -151,3 +174,7 @@ class ClientTrainer(OwnCodeTrainer):
                 remedy="Give the client the method `get_parameters(config)`, which returns all its parameters.",
             )
         return np.array(own[place])
+
+
+def _raise_unlike(part: Part) -> None:
+    raise unlike_error(part)

@@ -15,7 +15,7 @@ import numpy.typing as npt
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.own_code.weights import as_array
+from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.learning.torch.sampling import is_plain, loader_like, sampled_examples
 
@@ -51,6 +51,11 @@ def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:
         raise share.empty_side_error(is_held_out=False)
     held_out = _select_examples(data, count, positions[held], is_held_out=True) if held.any() else None
     return _select_examples(data, count, positions[~held], is_held_out=False), held_out
+
+
+def examples_at(data: Any, count: int, rows: Indices) -> Any:
+    """Return some of the `count` examples of arrays, in a container of the same type and nesting as `data`."""
+    return _select_examples(data, count, rows, is_held_out=False)
 
 
 def _candidate_counts(data: Any) -> list[int]:

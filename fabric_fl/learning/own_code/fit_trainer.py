@@ -8,18 +8,24 @@ from functools import cached_property, partial
 from numbers import Integral, Real
 from typing import Any
 
+import numpy as np
+
 from fabric_fl.aggregation import Layout, ModelBlob
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError
+from fabric_fl.learning.own_code.accounting import short_checksum, unlike_error
+from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.base import OwnCodeTrainer
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_unread_share
 from fabric_fl.learning.own_code.local_metrics import numbers_in
-from fabric_fl.learning.own_code.models import copy_of, is_builder, values_of, weights_in
+from fabric_fl.learning.own_code.models import SharedModel, copy_of, is_builder, values_of, weights_in
+from fabric_fl.learning.own_code.roles import Part
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.own_code.weights import Fit, Weights
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, seeded
+from fabric_fl.learning.torch.private_round import require_opacus
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task
 
@@ -38,6 +44,8 @@ class FitTrainer(OwnCodeTrainer):
         OptionError: An argument is missing, or would have no effect.
         DataError: The examples cannot be counted, or a share cannot be held out.
     """
+
+    adds_noise = True  # `check` rejects the task if it cannot, and says why.
 
     def __init__(
         self,
@@ -64,7 +72,9 @@ class FitTrainer(OwnCodeTrainer):
         if evaluate is None and holdout is not None:
             logger.warning("%s has a `holdout` but no `evaluate`, so it gives no scores", site.name)
         self._data, self._holdout, self._examples = data, holdout, examples
-        self._model, self._fit, self._measure = model, fit, evaluate
+        self._is_model_shared = isinstance(model, SharedModel) or len(task.trainers) == 1
+        self._model = model.model if isinstance(model, SharedModel) else model
+        self._fit, self._measure = fit, evaluate
         self._weights: Weights | None = None
         self._layout: Layout | None = None
 
@@ -75,6 +85,12 @@ class FitTrainer(OwnCodeTrainer):
         if self.num_examples(task) > task.max_examples:
             message = f"{self.site.name} has {self._examples} examples, and {task.id} allows {task.max_examples}"
             raise DataError(message, code="FL-DATA-TOO-MANY")
+        if task.privacy is not None:
+            weights = self._cached_user_weights(model)
+            if obstacle := weights.noise_obstacle():
+                remedy = "Change the model, or ask for a task without `privacy`. See `fabric-fl docs own-code`."
+                raise ModelError(f"{task.id} asks for noise, but {obstacle}", code="FL-PRIVACY-TRAINER", remedy=remedy)
+            require_opacus(weights.model)
         super().check(task, model)
 
     def num_examples(self, _task: TrainingTask) -> int:
@@ -113,7 +129,7 @@ class FitTrainer(OwnCodeTrainer):
                 except ModelError as error:
                     logger.warning("%s. Your own object gets the committed weights instead", error.message)
                     weights = self._cached_user_weights(model)
-            weights.load(values_of(model))
+            self._load(weights, model)
             return weights.model
 
     @cached_property
@@ -126,15 +142,47 @@ class FitTrainer(OwnCodeTrainer):
         """Check the user's model against the task's; return whether it supports FedProx's or SCAFFOLD's loss term."""
         return self._cached_user_weights(model).has_penalty
 
-    def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> tuple[list[Array], list[Array], int]:
+    def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> tuple[list[Array], list[Any], int]:
         """Load the global weights and call the user's `fit`; return weights before and after, and the example count."""
-        weights = self._cached_user_weights(model)
-        weights.load(values_of(model))
-        first = weights.read()  # A model with fewer bits has rounded them.
-        own = {"data": self._data, "organisation": self.site.name, "log": partial(self.site.metrics.log, task.round)}
-        last = weights.train(self._call_fit, Job.of(task, seed, weights.device, **own), task)
-        weights.require_algorithm(count := self.num_examples(task))
-        return first, last, count
+        weights, count = self._cached_user_weights(model), self.num_examples(task)
+        if stored := self._local_arrays.stored(before=task.round):
+            weights.assign(stored)
+        first = [_as_loaded(part, array) for array, part in zip(self._load(weights, model), weights.sent, strict=True)]
+        log, steps = partial(self.site.metrics.log, task.round), weights.optimizer_steps()
+        job = Job.of(task, seed, weights.device, data=self._data, organisation=self.site.name, log=log, examples=count)
+        is_compared = not (self._is_model_shared or self.site.metrics.has_update())
+        with self._account.around_fit(lambda: weights.parts, weights.watch, self._on_unlike if is_compared else None):
+            weights.train(self._call_fit, job, task)
+        weights.require_algorithm(count)
+        if weights.optimizer_steps() not in (0, steps):
+            self._idle_fit.note_step()
+        self._local_arrays.save(task.round, weights.parts, self._account.changed_local)
+        return first, [part.value for part in weights.sent], count
+
+    def _load(self, weights: Weights, model: ModelBlob) -> list[Array]:
+        """Give the user's model the weights of a global model, and return these."""
+        values = values_of(model)
+        weights.load(values, self._architecture.integers)
+        return values
+
+    def _on_unlike(self, part: Part) -> None:
+        """Stop, because a constant array differs from the creator's; only warn if the function `model` has drawn it.
+
+        That function runs with the same seed everywhere, so all organisations that use it agree.
+        """
+        assert self._weights is not None
+        if is_builder(self._model):
+            with seeded(1):
+                again = weights_in(self._model())
+            place = [own.name for own in self._weights.parts].index(part.name)
+            if short_checksum(again.parts[place]) != short_checksum(part):
+                logger.warning(
+                    "your model's %s is random, and differs from that of the task's creator. The organisations agree "
+                    "on it only if all pass the same function as `model`",
+                    part.name,
+                )
+                return
+        raise unlike_error(part)
 
     def _call_fit(self, model: Any, job: Job) -> object:
         """Call the user's `fit`, and warn once if a fraction is held out but `fit` did not read `job.data`."""
@@ -152,7 +200,7 @@ class FitTrainer(OwnCodeTrainer):
         if self._measure is None or self._holdout is None:
             return None
         weights = self._cached_user_weights(model)
-        weights.load(values_of(model))
+        self._load(weights, model)
         with self.site.calling("evaluate"):
             returned = self._measure(weights.model, self._holdout)
         if isinstance(returned, Mapping):
@@ -169,7 +217,7 @@ class FitTrainer(OwnCodeTrainer):
         if self._weights is None:
             self._weights = self._build_user_weights(model)
         elif model.layout != self._layout:  # `Participant.evaluate` may be given another task's model.
-            self._weights.arrange(model.layout, self._architecture.frozen)
+            self._weights.arrange(model.layout, self._architecture)
         self._layout = model.layout
         return self._weights
 
@@ -180,8 +228,17 @@ class FitTrainer(OwnCodeTrainer):
                 with self.site.calling("model"):
                     own = self._model() if is_builder(self._model) else self._model
             weights = weights_in(own)
-            weights.arrange(model.layout, self._architecture.frozen)
+            weights.choose_roles(self._architecture.chosen)
+            weights.arrange(model.layout, self._architecture)
+            if stored := self._local_arrays.stored():
+                weights.assign(stored)
         return weights
+
+
+def _as_loaded(part: Part, committed: Array) -> Array:
+    """Return the values of an array that was given `committed`. They differ if the model has fewer bits."""
+    loaded = as_array(part.value)
+    return committed if np.array_equal(loaded, committed) else np.array(loaded, np.float32)
 
 
 def _require_arguments(task: Task, holdout: Any, model: Any, fit: Any, evaluate: Any, examples: Any) -> None:

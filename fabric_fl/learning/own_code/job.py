@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Self
+from typing import Any, NoReturn, Self
 
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
+
+
+def _without_privacy(*_: Any, **__: Any) -> NoReturn:
+    raise TrainerError(
+        "`fit` calls `job.private`, but the task has no `privacy`, so no noise would be added or charged",
+        remedy='The creator writes `create_task(id, fl.weights_of(module), purpose=…, privacy={"epsilon": 3})`. For '
+        "this task, train without `job.private`. Nothing was sent.",
+    )
 
 
 @dataclass(frozen=True)
@@ -20,7 +29,7 @@ class Job:
     Attributes:
         learning_rate: The learning rate for this round, after any decay.
         optimizer: The optimizer's name in the task, such as sgd.
-        seed: A random seed that makes this round's training repeatable.
+        seed: This round's random seed. It follows from the organisation's secret, and a restart repeats it.
         device: The device of a PyTorch module; None for other models.
         settings: The optimizer's other settings by their names in the task, such as `momentum`.
         round: Number of the model that is being trained, from 1. Compute a learning rate schedule from it, so that the
@@ -29,6 +38,9 @@ class Job:
         data: The organisation's training data, without any held-out examples.
         organisation: The organisation's registered name.
         log: Records training metrics, as in `job.log(train_loss=0.3)`. They stay in the organisation.
+        private: In a task with `privacy`, `job.private(model, optimizer, data)` returns the optimizer and the batches
+            with which a PyTorch loop is differentially private.
+        examples: The number of training examples, in a task from `weights_of`; otherwise 0.
     """
 
     epochs: int
@@ -43,6 +55,8 @@ class Job:
     data: Any = field(default=None, repr=False)
     organisation: str = ""
     log: Callable[..., None] = lambda **_: None
+    private: Callable[[Any, Any, Any], tuple[Any, Iterable[Any]]] = field(default=_without_privacy, repr=False)
+    examples: int = 0
 
     @classmethod
     def of(cls, task: TrainingTask, seed: int, device: Any = None, **own: Any) -> Self:

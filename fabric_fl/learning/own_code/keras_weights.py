@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import sys
 import warnings
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import deepcopy
 from typing import Any
@@ -13,9 +13,13 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.errors import ModelError, TrainerError
+from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.job import Job
-from fabric_fl.learning.own_code.weights import Fit, Part, Role, Weights, as_array
+from fabric_fl.learning.own_code.returned import IgnoredWeightsCheck, is_list_like
+from fabric_fl.learning.own_code.roles import Part, Role
+from fabric_fl.learning.own_code.weights import Fit, Weights
+from fabric_fl.learning.seeding import TENSORFLOW_SEEDS
 from fabric_fl.learning.trainer import TrainingTask
 
 PACKAGES = ("keras", "tf_keras")
@@ -30,6 +34,8 @@ class KerasWeights(Weights):
         ModelError: The model is not built.
     """
 
+    has_stable_names = False
+
     def __init__(self, model: Any) -> None:
         self._layers = list(model._flatten_layers())
         if not model.built and not any(layer.built and layer.weights for layer in self._layers):
@@ -38,34 +44,40 @@ class KerasWeights(Weights):
                 code="FL-MODEL-SHAPE",
                 remedy="Give it an input shape, or call it once with a batch, before you pass it.",
             )
-        super().__init__(model, list(_classify_keras_weights(model, self._layers)))
+        super().__init__(model, [*_classify_keras_weights(model, self._layers), *_vocabularies(self._layers)])
         packages = (kind.__module__.partition(".")[0] for kind in type(model).__mro__)
         self._keras = sys.modules[next(package for package in packages if package in PACKAGES)]
+        self._rewinds: int | None = None
+        self._ignored = IgnoredWeightsCheck()
 
-    def load(self, arrays: Sequence[Array]) -> None:
-        """Assign new values to the Keras model's shared weights, and reset its metrics.
+    def assign(self, arrays: Mapping[int, Array]) -> None:
+        """Assign new values to the Keras model's weights, and reset its metrics.
 
         Otherwise `test_on_batch` of Keras 3.9 would go on averaging the metrics.
         """
         if hasattr(self.model, "reset_metrics"):
             self.model.reset_metrics()
-        for part, array in zip(self.sent, arrays, strict=True):
-            part.value.assign(array)
+        for place, array in arrays.items():
+            self.parts[place].value.assign(array)
         for layer in self._layers:
             if hasattr(layer, "adapt") and hasattr(layer, "finalize_state"):  # It computes with copies of its weights.
                 layer.finalize_state()
 
-    def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
-        """Seed Keras, call the user's `fit`, and return the trained values of the weights that are sent."""
-        self._keras.utils.set_random_seed(job.seed)
-        states = (variable for variable in self.model.variables if variable.name == "seed_generator_state")
-        for place, state in enumerate(states):  # Each random layer of Keras 3 has its own generator.
-            state.assign(np.array([(job.seed + place) % 2**31, 0], state.dtype))
-        with self._restoring_frozen(lambda variable, array: variable.assign(array)):
-            returned = fit(self.model, job)
-        if isinstance(returned, self._keras.Model) and returned is not self.model:
-            return KerasWeights(returned).read()
-        return self.read()
+    def train(self, fit: Fit, job: Job, task: TrainingTask) -> None:
+        """Seed the model's random layers, call the user's `fit`, and take any weights that it returns."""
+        self._seed_layers(job.seed)
+        returned = fit(self.model, job)
+        if isinstance(returned, self._keras.Model):
+            if returned is not self.model:
+                self._take_weights(KerasWeights(returned))
+        elif is_list_like(returned, self.model.get_weights):
+            self.model.set_weights(returned)
+        else:
+            self._ignored.note(returned, [part.value for part in self.sent], self._keras.Model)
+
+    def optimizer_steps(self) -> int:
+        """Return how many steps the optimizer of the compiled model has taken."""
+        return int(as_array(getattr(getattr(self.model, "optimizer", None), "iterations", 0)))
 
     def copy(self) -> Any:
         """Return a deep copy of the Keras model, with its custom layer classes registered while Keras reloads it."""
@@ -78,6 +90,49 @@ class KerasWeights(Weights):
         ]:
             raise ValueError("Keras gives the copy other weights")
         return copied
+
+    def _seed_layers(self, seed: int) -> None:
+        """Make sure that dropout and other random layers draw other numbers than in earlier rounds."""
+        if hasattr(self._keras, "ops"):  # Each random layer of Keras 3 has its own generator.
+            states = (variable for variable in self.model.variables if variable.name == "seed_generator_state")
+            for place, state in enumerate(states):
+                state.assign(np.array([(seed + place) % 2**31, 0], state.dtype))
+        elif self._rewinds != (rewinds := TENSORFLOW_SEEDS.rewinds()):
+            self._rewinds, self.model.train_function = rewinds, None  # Keras 2 traces it again, with this seed.
+
+    def _take_weights(self, other: KerasWeights) -> None:
+        """Copy the weights of another model that `fit` has returned, such as a copy of its best epoch."""
+        is_same_form = [part.shape for part in other.parts] == [part.shape for part in self.parts]
+        own, given = (self.parts, other.parts) if is_same_form else (self.sent, other.sent)
+        if [part.shape for part in own] != [part.shape for part in given]:
+            raise TrainerError(
+                "`fit` has returned a Keras model with other weights than the task's",
+                remedy="Return the model that `fit` is given, a trained copy of it, or nothing.",
+            )
+        for part, source in zip(own, given, strict=True):
+            if part.role is not Role.VOCABULARY:
+                part.value.assign(as_array(source.value))
+
+
+class _Vocabulary:
+    """The words of a lookup layer, which can be read like one of a model's arrays."""
+
+    shape = (2,)  # Any but that of a scalar, and the same for all vocabularies.
+
+    def __init__(self, layer: Any) -> None:
+        self._layer = layer
+
+    def numpy(self) -> Array:
+        """Return the layer's present words as bytes."""
+        return np.frombuffer("\n".join(map(str, self._layer.get_vocabulary())).encode(), np.uint8)
+
+
+def _vocabularies(layers: Sequence[Any]) -> Iterator[Part]:
+    """Yield the vocabulary of each lookup layer. It decides what each row of an embedding means."""
+    inner = {id(layer._lookup_layer) for layer in layers if hasattr(layer, "_lookup_layer")}  # of TextVectorization
+    for layer in layers:
+        if hasattr(layer, "get_vocabulary") and id(layer) not in inner:
+            yield Part(f"{layer.name}/vocabulary", _Vocabulary(layer), Role.VOCABULARY)
 
 
 @contextmanager
@@ -95,10 +150,7 @@ def _quiet() -> Iterator[None]:
 
 
 def _classify_keras_weights(model: Any, layers: Sequence[Any]) -> Iterator[Part]:
-    """Yield each weight of a Keras model with its role: trained, frozen, running statistic or local.
-
-    Local weights, such as integer counters and the variables of metrics, are never sent to other organisations.
-    """
+    """Yield each weight of a Keras model with its role: trained, frozen, running statistic, integer or metric."""
     trained = {id(variable) for variable in model.trainable_weights}
     of_metrics = {id(variable) for metric in getattr(model, "metrics", ()) for variable in metric.variables}
     # A layer comes after the models that contain it, so the innermost one decides.
@@ -112,6 +164,8 @@ def _classify_keras_weights(model: Any, layers: Sequence[Any]) -> Iterator[Part]
             role = Role.FROZEN
         else:
             role = Role.STATISTIC
-        if id(variable) in of_metrics or (role is not Role.FROZEN and as_array(variable).dtype.kind != "f"):
-            role = Role.LOCAL
+        if id(variable) in of_metrics:
+            role = Role.METRIC
+        elif role is not Role.FROZEN and as_array(variable).dtype.kind != "f":
+            role = Role.INTEGER
         yield Part(getattr(variable, "path", variable.name), variable, role)

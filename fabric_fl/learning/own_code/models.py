@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -11,43 +12,66 @@ import numpy as np
 from fabric_fl.aggregation import BlobError, ModelBlob, StateBlob, Tensors
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.models.description import PLAIN_MEAN, ModelDescription
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.own_code.accounting import short_checksum
 from fabric_fl.learning.own_code.architecture import KIND, LOSS, Architecture, Unsent
 from fabric_fl.learning.own_code.array_weights import ArrayWeights
+from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.keras_weights import PACKAGES, KerasWeights
-from fabric_fl.learning.own_code.weights import Role, Weights, without_index
+from fabric_fl.learning.own_code.roles import CHOICES, Role, matching, require_patterns
+from fabric_fl.learning.own_code.weights import Weights, without_index
 from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.learning.torch.runtime import require_package
 from fl_chaincode.records import Task
 
 _LISTED = 4096  # numbers of all local arrays together whose initial values the task lists
+_EXACT = 2**24  # Up to here, float32 holds every integer.
+
+Patterns = str | Sequence[str]
 
 
-def weights_of(model: Any) -> ModelDescription:
+@dataclass(frozen=True)
+class SharedModel:
+    """A `model` argument that is known to be the same for all organisations, as in `LocalNetwork.train`."""
+
+    model: Any
+
+
+def weights_of(model: Any, *, send: Patterns = (), statistics: Patterns = (), local: Patterns = ()) -> ModelDescription:
     """Describe a model by its weights only, for a task in which each organisation supplies its own training code.
 
     Args:
         model: A model of Keras 2 or 3; a `torch.nn.Module`; lists and dicts of arrays, also nested; or a function that
-            builds one of these. Frozen weights and integer arrays are not averaged. The integer arrays' initial values
-            are stored on the ledger only if the model is a plain list of arrays, as a Flower-style client uses.
+            builds one of these. Frozen weights and integer arrays are not averaged, and the ledger gets checksums of
+            them. The integer arrays' initial values are stored there only if the model is a plain list of arrays, as
+            a Flower-style client uses.
+        send: Names of further arrays to average, or patterns such as `"backbone.*"`: a layer that `fit` unfreezes, or
+            a moving-average teacher. The arrays of a list have the names `"0"`, `"1"` and so on.
+        statistics: Arrays that get the plain mean under every server step. Running statistics that have their usual
+            names need not be listed.
+        local: Arrays that stay in each organisation, and may differ and change there.
 
     Returns:
         The model's description and initial weights, to pass to `create_task` as its model.
 
     Raises:
-        ModelError: The weights cannot be read, none is trainable, or one is NaN or infinite.
+        ModelError: The weights cannot be read, none is trainable, one is NaN or infinite, or a pattern selects none.
     """
     weights = weights_in(model() if is_builder(model) else model)
+    chosen = _portable_patterns(weights, dict(zip(CHOICES, (send, statistics, local), strict=True)))
+    weights.choose_roles(chosen)
     if not weights.sent:
         raise ModelError(
             "the model has no weight that training can change",
             code="FL-MODEL-SHAPE",
             remedy="Unfreeze a layer. Arrays of weights must have a floating-point type.",
         )
-    named = [(part.name, array) for part, array in zip(weights.sent, weights.read(), strict=True)]
-    if unfit := [name for name, array in named if not np.isfinite(array).all()]:
-        message = f"the weight {unfit[0]} holds NaN or infinity"
-        raise ModelError(message, code="FL-MODEL-SHAPE", remedy="Give the model finite initial weights.")
+    named, types = [], []
+    for part in weights.sent:
+        array = as_array(part.value)
+        _require_sendable(part.name, array)
+        named.append((part.name, np.array(array, np.float32)))
+        types.append(array.dtype)
     try:
         initial = ModelBlob(Tensors.in_order(named))
     except BlobError as error:
@@ -56,11 +80,14 @@ def weights_of(model: Any) -> ModelDescription:
     architecture = Architecture(
         weights.frozen_digest(),
         tuple(place for place, part in enumerate(weights.sent) if part.role is Role.STATISTIC),
-        tuple(place for place, part in enumerate(weights.sent) if weights.array(part.value).dtype == np.float64),
+        tuple(place for place, dtype in enumerate(types) if dtype == np.float64),
         tuple(_describe_unsent_arrays(weights)),
+        "".join(short_checksum(part) for part in weights.parts if part.is_compared),
+        chosen,
+        tuple(place for place, part in enumerate(weights.parts) if part.role is Role.LOCAL),
+        {place: dtype.name for place, dtype in enumerate(types) if dtype.kind != "f"},
     )
-    fixed = {"server": dict(PLAIN_MEAN)} if architecture.statistics else {}
-    return ModelDescription(KIND, architecture.to_text(), LOSS, initial, fixed)
+    return ModelDescription(KIND, architecture.to_text(), LOSS, initial, noise_obstacle=weights.noise_obstacle())
 
 
 def is_builder(model: Any) -> bool:
@@ -130,6 +157,30 @@ def save_arrays(place: Path, task: Task, _number: int, model: ModelBlob, _state:
     return place
 
 
+def _portable_patterns(weights: Weights, given: dict[str, Patterns]) -> dict[str, tuple[str, ...]]:
+    """Check the patterns of `weights_of`, and return ones that select the same arrays in every copy of the model."""
+    listed = {choice: [patterns] if isinstance(patterns, str | int) else patterns for choice, patterns in given.items()}
+    chosen = {choice: tuple(map(str, patterns)) for choice, patterns in listed.items() if patterns}
+    require_patterns(weights.parts, chosen)
+    if weights.has_stable_names:
+        return chosen
+    return {
+        choice: tuple(f"#{place}" for pattern in patterns for place in matching(weights.parts, pattern))
+        for choice, patterns in chosen.items()
+    }
+
+
+def _require_sendable(name: str, array: Array) -> None:
+    """Raise ModelError unless float32 can hold an array's values."""
+    if array.dtype.kind != "f" and array.size and max(int(array.max()), -int(array.min())) > _EXACT:
+        message = f"{name} holds integers above {_EXACT:,}, which cannot be sent exactly"
+        raise ModelError(message, code="FL-MODEL-SHAPE", remedy="Leave it out of `send`.")
+    with np.errstate(over="ignore"):
+        if not np.isfinite(array.astype(np.float32, copy=False)).all():
+            message = f"the weight {name} holds NaN or infinity"
+            raise ModelError(message, code="FL-MODEL-SHAPE", remedy="Give the model finite initial weights.")
+
+
 def _describe_unsent_arrays(weights: Weights) -> Iterator[Unsent]:
     """Yield a description, for the task's record, of each tied weight and each local array, such as an integer counter.
 
@@ -143,9 +194,9 @@ def _describe_unsent_arrays(weights: Weights) -> Iterator[Unsent]:
     for place, part in enumerate(weights.parts):
         if part.role is Role.TIED and id(part.value) in sent:
             yield Unsent(place, tied_to=sent[id(part.value)])
-        elif part.role in (Role.LOCAL, Role.TIED):
-            array = weights.array(part.value)
-            array = array if is_list or array.ndim else np.zeros_like(array)
-            fits = array.size <= room and array.dtype.kind in "biuf" and (is_list or not array.any())
+        elif part.role in (Role.INTEGER, Role.LOCAL, Role.METRIC, Role.TIED):
+            array, is_listed = as_array(part.value), is_list and part.role is not Role.LOCAL
+            array = array if is_listed or array.ndim or part.role is Role.LOCAL else np.zeros_like(array)
+            fits = array.size <= room and array.dtype.kind in "biuf" and (is_listed or not array.any())
             room -= array.size if fits else 0
             yield Unsent(place, array.dtype.name, array.tolist()) if fits else Unsent(place)

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from fabric_fl.learning.datasets.holdout import HoldoutMemory
+from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 
 
@@ -18,11 +19,13 @@ class Site:
         name: The organisation's registered name.
         metrics: The local log of the metrics that are not sent to the ledger.
         holdouts: The stored list of duplicate records that the organisation has held out, so that they stay held out.
+        local: The store for the model's arrays that are declared local, so that they survive a restart.
     """
 
     name: str
     metrics: LocalMetrics
     holdouts: HoldoutMemory | None = None
+    local: LocalState | None = None
 
     @contextmanager
     def calling(self, function: str) -> Iterator[None]:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import logging
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack
 from dataclasses import replace
 from typing import Any
 
@@ -10,11 +12,16 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.own_code.job import Job
-from fabric_fl.learning.own_code.weights import Fit, Part, Role, Weights
+from fabric_fl.learning.own_code.roles import Part, Role, is_running_statistic
+from fabric_fl.learning.own_code.weights import Fit, Weights
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
+from fabric_fl.learning.torch.frozen import watch_tensor
 from fabric_fl.learning.torch.model import require_module, unwrapped
+from fabric_fl.learning.torch.private_round import PrivateRound, layer_obstacle
 from fabric_fl.learning.torch.runtime import pytorch
 from fabric_fl.learning.trainer import TrainingTask
+
+logger = logging.getLogger(__name__)
 
 
 class TorchWeights(Weights):
@@ -32,6 +39,7 @@ class TorchWeights(Weights):
         require_module(model)
         self._net = unwrapped(model)
         super().__init__(model, list(_classify_module_tensors(self._net)))
+        self._known = {part.name for part in self.parts}
         self._loop: OwnLoop | None = None
         self._penalty: Penalty | None = None  # of the last `fit`
 
@@ -40,18 +48,16 @@ class TorchWeights(Weights):
         """The PyTorch device of the module's first weight that is sent in updates."""
         return self.sent[0].value.device
 
-    def load(self, arrays: Sequence[Array]) -> None:
-        """Copy new values into the PyTorch module's shared weights, and put it into evaluation mode."""
+    def assign(self, arrays: Mapping[int, Array]) -> None:
+        """Copy new values into the PyTorch module's tensors, and put it into evaluation mode."""
         self._refresh_tensor_references()
-        for part, array in zip(self.sent, arrays, strict=True):
-            _copy_array_into_tensor(part.value, array)
+        with pytorch().no_grad():
+            for place, array in arrays.items():
+                self.parts[place].value.copy_(pytorch().from_numpy(np.array(array)))
         self.model.eval()
 
-    def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
-        """Call the user's `fit` on the PyTorch module, and return the new values of the weights that updates contain.
-
-        Frozen weights are restored afterwards.
-        """
+    def train(self, fit: Fit, job: Job, task: TrainingTask) -> None:
+        """Call the user's `fit` on the PyTorch module, with `job.penalty` and, if the task has noise, `job.private`."""
         self._loop = self._loop or OwnLoop(fit)
         self.model.train()
         frozen = {part.name.rpartition(".")[0] for part in self.parts if part.role is Role.FROZEN}
@@ -60,12 +66,31 @@ class TorchWeights(Weights):
             if name in frozen - statistics and getattr(layer, "running_mean", None) is not None:
                 layer.eval()
         penalty = Penalty(task, [part.value for part in self.sent])
-        with self._restoring_frozen(_copy_array_into_tensor):
-            self._loop(self.model, replace(job, penalty=penalty), penalty)
+        with ExitStack() as stack:
+            stack.callback(self._refresh_tensor_references)
+            job = replace(job, penalty=penalty)
+            if task.privacy is not None:
+                private = PrivateRound(task, job.examples, self._net, [part.name for part in self.sent])
+                job = replace(job, private=stack.enter_context(private))
+            self._loop(self.model, job, penalty)
         penalty.require_used()
         self._penalty = penalty
-        self._refresh_tensor_references()
-        return self.read()
+        self._warn_of_new_tensors()
+
+    def watch(self, part: Part) -> Callable[[Part], bool]:
+        """Return a function that says whether `fit` has changed this tensor, and that undoes harmless changes."""
+        return super().watch(part) if part.role is Role.LOCAL else watch_tensor(part)
+
+    def noise_obstacle(self) -> str:
+        """Return why `job.private` cannot train this module with differential privacy; "" if it can."""
+        if statistics := [part.name for part in self.sent if is_running_statistic(part.name)]:
+            return (
+                f"{statistics[0]} is a running statistic of the batches, which no noise hides. Replace BatchNorm by "
+                "GroupNorm, as `opacus.validators.ModuleValidator.fix` does, or freeze it"
+            )
+        if local := [part.name for part in self.parts if part.role is Role.LOCAL]:
+            return f"{local[0]} is local, so it could learn without noise and pass that on. Leave out `local`"
+        return layer_obstacle(self._net)
 
     def require_algorithm(self, examples: int) -> None:
         """Raise TrainerError if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD."""
@@ -75,23 +100,24 @@ class TorchWeights(Weights):
     def _refresh_tensor_references(self) -> None:
         """Look up the module's tensors again, because training it or moving it to another device may replace them."""
         state = self._net.state_dict(keep_vars=True)
-        self.parts, self.sent = (
-            [part._replace(value=state.get(part.name, part.value)) for part in parts]
-            for parts in (self.parts, self.sent)
-        )
+        self.parts = [part._replace(value=state.get(part.name, part.value)) for part in self.parts]
 
-
-def _copy_array_into_tensor(tensor: Any, array: Array) -> None:
-    """Overwrite a PyTorch tensor in place with a numpy array's values, without recording gradients."""
-    with pytorch().no_grad():
-        tensor.copy_(pytorch().from_numpy(np.array(array)))
+    def _warn_of_new_tensors(self) -> None:
+        """Warn once of each tensor that `fit` has added. That is no error, because it may only help in training."""
+        state = self._net.state_dict(keep_vars=True)
+        if new := [name for name, value in state.items() if name not in self._known and hasattr(value, "shape")]:
+            self._known.update(new)
+            logger.warning(
+                "`fit` has added %s to the module. The task does not have it, so it is not sent. If it belongs to the "
+                "common model, add it before the task is created",
+                new[0] + (f" and {len(new) - 1} more" if new[1:] else ""),
+            )
 
 
 def _classify_module_tensors(net: Any) -> Iterator[Part]:
-    """Yield each tensor of a PyTorch module with its role: trained, frozen, running statistic, tied or local.
+    """Yield each tensor of a PyTorch module with its role: trained, frozen, running statistic, tied or integer.
 
-    A tied tensor is an earlier one under a second name. A local tensor is an integer or boolean buffer, such as a
-    counter, which is never sent to other organisations.
+    A tied tensor is an earlier one under a second name.
     """
     torch, seen = pytorch(), set()
     named = dict(net.named_parameters(remove_duplicate=False))
@@ -105,7 +131,7 @@ def _classify_module_tensors(net: Any) -> Iterator[Part]:
         elif name in named:
             role = Role.TRAINED if name in trained and tensor.is_floating_point() else Role.FROZEN
         elif not tensor.is_floating_point():
-            role = Role.LOCAL
+            role = Role.INTEGER
         else:  # An attention mask holds infinity, which cannot be sent.
             learns = not trained.isdisjoint(_parameters_near_buffer(name, named)) and bool(tensor.isfinite().all())
             role = Role.STATISTIC if learns else Role.FROZEN

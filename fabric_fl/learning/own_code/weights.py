@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import hashlib
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
-from enum import Enum, auto
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 
@@ -16,34 +14,14 @@ from fabric_fl.aggregation import Layout
 from fabric_fl.aggregation.tensors import numbered
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.own_code.accounting import names_of, unlike_the_creators, watch_array
+from fabric_fl.learning.own_code.architecture import Architecture
+from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.job import Job
-from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.learning.own_code.roles import Part, Role, with_chosen_roles
 from fabric_fl.learning.trainer import TrainingTask
 
 Fit = Callable[[Any, Job], object]
-
-
-class Role(Enum):
-    """How one of a model's arrays is treated in training, and so whether it is sent in updates."""
-
-    TRAINED = auto()
-    STATISTIC = auto()  # It changes without a gradient, and is averaged like a weight.
-    FROZEN = auto()  # It is not sent, and must be the same everywhere.
-    LOCAL = auto()  # It is not sent, such as a counter.
-    TIED = auto()  # It is another name of an earlier one.
-
-
-class Part(NamedTuple):
-    """One array of a user's model: its name, its value as the library's own tensor, and its role in training."""
-
-    name: str
-    value: Any
-    role: Role
-
-    @property
-    def shape(self) -> tuple[int, ...]:
-        """The shape of this array of the model; () for a plain number."""
-        return tuple(int(length) for length in getattr(self.value, "shape", ()))
 
 
 class Weights(ABC):
@@ -52,32 +30,46 @@ class Weights(ABC):
     Attributes:
         model: The user's model object.
         parts: All of the model's arrays, in the library's order.
-        sent: The arrays that updates contain, in the task's order once `arrange` was called.
         device: The device of a PyTorch module.
         has_penalty: Whether FedProx's or SCAFFOLD's loss term, `job.penalty()`, is available for this library.
+        has_stable_names: Whether the library gives an array the same name in each copy of a model.
     """
 
     device: Any = None
     has_penalty = False
+    has_stable_names = True
 
     def __init__(self, model: Any, parts: Sequence[Part]) -> None:
         self.model, self.parts = model, list(parts)
-        self.sent = [part for part in parts if part.role in (Role.TRAINED, Role.STATISTIC)]
+        self.choose_roles({})
 
-    def array(self, value: Any) -> Array:
-        """Convert one of the model's tensors to a numpy array, which may share its memory."""
-        return as_array(value)
-
-    @abstractmethod
-    def load(self, arrays: Sequence[Array]) -> None:
-        """Assign new values to the weights that are sent in updates, and put the model into evaluation mode."""
+    @property
+    def sent(self) -> list[Part]:
+        """The arrays that updates contain, in the task's order once `arrange` was called."""
+        return [self.parts[place] for place in self._sent_places]
 
     @abstractmethod
-    def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
-        """Call the user's `fit`, and return the new values of the weights that updates contain.
+    def assign(self, arrays: Mapping[int, Array]) -> None:
+        """Give new values to the arrays at these positions, and prepare the model for evaluation."""
+
+    @abstractmethod
+    def train(self, fit: Fit, job: Job, task: TrainingTask) -> None:
+        """Call the user's `fit`. Afterwards `parts` has the trained values, also if `fit` has returned them.
 
         Their shapes are not checked.
         """
+
+    def watch(self, part: Part) -> Callable[[Part], bool]:
+        """Return a function that says whether `fit` has changed this array, which is not sent."""
+        return watch_array(part)
+
+    def optimizer_steps(self) -> int:
+        """Return how many steps the model's own optimizer has taken; 0 if the model has none."""
+        return 0
+
+    def noise_obstacle(self) -> str:
+        """Return why `job.private` cannot train this model with differential privacy; "" if it can."""
+        return "own code gets noise from `job.private`, which needs a `torch.nn.Module`"
 
     def require_algorithm(self, examples: int) -> None:  # noqa: B027 - Without a penalty, there is no algorithm.
         """Raise an error if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD.
@@ -89,24 +81,29 @@ class Weights(ABC):
         """Return an independent copy of the model. It raises whatever the library raises."""
         return deepcopy(self.model)
 
-    def read(self) -> list[Array]:
-        """Return float32 copies of the weights that are sent in updates."""
-        return [np.array(self.array(part.value), np.float32) for part in self.sent]
+    def choose_roles(self, chosen: Mapping[str, Sequence[str]]) -> None:
+        """Apply the patterns that the task's creator has given to `weights_of`, by the names of its arguments."""
+        self.parts = with_chosen_roles(self.parts, chosen)
+        self._sent_places = [place for place, part in enumerate(self.parts) if part.is_sent]
+
+    def load(self, arrays: Sequence[Array], integers: Mapping[int, str]) -> None:
+        """Assign new values to the arrays that updates contain. Those at the indices of `integers` are rounded."""
+        rounded = (np.rint(array).astype(integers[at]) if at in integers else array for at, array in enumerate(arrays))
+        self.assign(dict(zip(self._sent_places, rounded, strict=True)))
 
     def frozen_digest(self) -> str:
         """Return the SHA-256 of the frozen weights' shapes and values; "" if there are none.
 
         Their names are not hashed, because Keras names them anew in each model.
         """
-        # peft keeps the random head that it has replaced, which computes nothing.
-        frozen = [part for part in self.parts if part.role is Role.FROZEN and ".original_module." not in part.name]
+        frozen = [part for part in self.parts if part.role is Role.FROZEN and not _is_replaced(part)]
         known = hashlib.sha256()
         for part in frozen:
             known.update(f"{list(part.shape)}\n".encode())
-            known.update(self.array(part.value).tobytes())
+            known.update(np.ravel(as_array(part.value)).view(np.uint8).data)
         return known.hexdigest() if frozen else ""
 
-    def arrange(self, layout: Layout, frozen: str) -> None:
+    def arrange(self, layout: Layout, architecture: Architecture) -> None:
         """Order the weights that are sent as in the task's layout, and check them and the frozen weights against it.
 
         The weights are reordered by name if they have the same names as the task's.
@@ -115,41 +112,36 @@ class Weights(ABC):
             ModelError: The number of weights, their shapes or the frozen weights differ from the task's.
         """
         wanted = [without_index(name) for name in layout.names]
-        named = dict(zip(map(without_index, numbered(part.name for part in self.sent)), self.sent, strict=True))
-        if len(named) == len(self.sent) and sorted(named) == sorted(wanted):
-            self.sent = [named[name] for name in wanted]
+        names = map(without_index, numbered(part.name for part in self.sent))
+        named = dict(zip(names, self._sent_places, strict=True))
+        if len(named) == len(self._sent_places) and sorted(named) == sorted(wanted):
+            self._sent_places = [named[name] for name in wanted]
         if difference := shape_difference([part.shape for part in self.sent], layout):
             raise ModelError(
                 f"your model has {difference}",
                 code="FL-MODEL-SHAPE",
                 remedy="Build the model as the task's creator does, and freeze the same layers.",
             )
-        if self.frozen_digest() != frozen:
+        if self.frozen_digest() != architecture.frozen:
+            unlike = unlike_the_creators(self.parts, architecture.checksums, [Role.FROZEN])
+            unlike = [part for part in unlike if not _is_replaced(part)]
             raise ModelError(
-                "your model's frozen weights are not those of the task's creator",
+                "your model's frozen weights are not those of the task's creator"
+                + (f": {names_of(unlike)}, of the type {_type_name(unlike[0])}" if unlike else ""),
                 code="FL-MODEL-SHAPE",
                 remedy="Frozen weights are not sent. Load the same pretrained weights as the creator, or build the "
-                "model with the same seed.",
+                "model with the same seed. Their type matters, too: float16 rounds other than bfloat16, and float32 "
+                "holds either.",
             )
 
-    @contextmanager
-    def _restoring_frozen(self, assign: Callable[[Any, Array], object]) -> Iterator[None]:
-        """Restore the frozen weights after the `with` block, so that they stay the same in all organisations."""
-        before = [(part.value, self.array(part.value).copy()) for part in self.parts if part.role is Role.FROZEN]
-        try:
-            yield
-        finally:
-            for value, array in before:
-                assign(value, array)
+
+def _is_replaced(part: Part) -> bool:
+    """Return whether this is a random head that peft has replaced and keeps, and which computes nothing."""
+    return ".original_module." in part.name
 
 
-def as_array(value: Any) -> Array:
-    """Convert a tensor of any library to a numpy array. Narrow floats, such as bfloat16, become float32."""
-    if is_from(value, "torch"):
-        value = value.detach().cpu()
-        return np.asarray((value.float() if value.is_floating_point() and value.element_size() < 4 else value).numpy())
-    array = np.asarray(value.numpy() if hasattr(value, "numpy") else value)
-    return array.astype(np.float32) if array.dtype.name.startswith(("bfloat", "float8")) else array
+def _type_name(part: Part) -> str:
+    return str(getattr(part.value.dtype, "name", part.value.dtype)).removeprefix("torch.")
 
 
 def without_index(name: str) -> str:

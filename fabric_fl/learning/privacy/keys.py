@@ -1,7 +1,7 @@
 """Create and load an organisation's secret keys for hashing its records and its declared data sets.
 
-One key is for hashing its records and for the random rounding of its statistics. The other is for the digests of the
-data sets that it declares on the ledger.
+One key is for hashing its records, for the random rounding of its statistics, and for the seeds of its own code. The
+other is for the digests of the data sets that it declares on the ledger.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _BYTES = 32
 def own_key(private: Path) -> bytes:
     """Return the organisation's secret key for hashing records and rounding statistics, creating it on the first call.
 
-    The key is stored in the folder `private`. `secret_bytes` also derives its pseudo-random bytes from it.
+    The key is stored in the folder `private`. `secret_bytes` and `secret_seed` derive their results from it.
     """
     return _read_or_create_key(private / "studies" / "key")
 
@@ -38,6 +38,19 @@ def secret_bytes(private: Path, seed: int, count: int) -> npt.NDArray[np.uint8]:
     key = hmac.digest(own_key(private), str(seed).encode(), "sha256")
     stream = Cipher(algorithms.AES(key[:16]), modes.CTR(key[16:])).encryptor()
     return np.frombuffer(stream.update(bytes(count)), np.uint8)
+
+
+def secret_seed(private: Path, use: str, task: str, number: int) -> int:
+    """Return a 63-bit seed that only this organisation can compute, and that is the same after a restart.
+
+    Args:
+        private: The organisation's private folder.
+        use: What the seed is for, such as `train`.
+        task: ID of the task.
+        number: Number of the round.
+    """
+    message = f"fl/seed/v1 {use} {task} {number}".encode()
+    return int.from_bytes(hmac.digest(own_key(private), message, "sha256")[:8]) >> 1
 
 
 def declaring_key(private: Path) -> bytes:

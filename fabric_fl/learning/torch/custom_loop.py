@@ -7,11 +7,13 @@ import gc
 import logging
 import math
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.own_code.job import Job
+from fabric_fl.learning.own_code.returned import IgnoredWeightsCheck, is_list_like
+from fabric_fl.learning.torch.model import unwrapped
 from fabric_fl.learning.torch.runtime import pytorch
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -83,7 +85,7 @@ class Penalty:
                     self._rates[part] += float(group["lr"])
 
     def note_copy(self) -> None:
-        """Record whether the module passed to the user's `fit` is unchanged; called when `fit` returns another module.
+        """Record whether the module passed to the user's `fit` is unchanged; called when `fit` returns other weights.
 
         If it is unchanged, `fit` trained a copy, on which FedProx's or SCAFFOLD's loss term has no effect. `misuse`
         reports that.
@@ -136,9 +138,12 @@ class OwnLoop:
         self._first_round: int | None = None
         self._at_start: list[tuple[Any, dict[str, Any]]] = []  # optimizers and schedules of the first call
         self._is_checked = False
+        self._ignored = IgnoredWeightsCheck()
 
     def __call__(self, net: Any, job: Job, penalty: Penalty | None = None) -> None:
         """Train a module in place, and report each optimizer step to `penalty`.
+
+        If `fit` returns another module, a `state_dict` or a list of its values, the module gets these weights.
 
         Raises:
             TrainerError: `fit` has returned a module with other weights than the task's.
@@ -169,6 +174,12 @@ class OwnLoop:
             if penalty is not None:
                 penalty.note_copy()
             _take_weights(net, returned)
+        elif state := _as_state_dict(net, returned):
+            if penalty is not None:
+                penalty.note_copy()
+            unwrapped(net).load_state_dict(state, strict=False)
+        else:
+            self._ignored.note(returned, [part for part in net.parameters() if part.requires_grad], pytorch().nn.Module)
 
     def _forget_recreated_optimizers(self, stepped: list[Any]) -> None:
         """Drop the saved initial states of optimizers and schedulers that the user's `fit` creates anew in each round.
@@ -200,6 +211,26 @@ def _with_schedules(optimizer: Any) -> list[Any]:
     kind = pytorch().optim.lr_scheduler.LRScheduler
     schedules = [thing for thing in gc.get_objects() if issubclass(type(thing), kind)]
     return [optimizer, *(schedule for schedule in schedules if getattr(schedule, "optimizer", None) is optimizer)]
+
+
+def _as_state_dict(net: Any, returned: Any) -> dict[str, Any]:
+    """Return what `fit` has returned as tensors by the module's names; empty if it is not some of its weights.
+
+    Names may begin with those of wrappers, such as `module.` of DataParallel or `_module.` of Opacus.
+    """
+    if not isinstance(returned, Mapping | list | tuple):
+        return {}
+    own = unwrapped(net).state_dict()
+    if not isinstance(returned, Mapping):
+        returned = dict(zip(own, returned, strict=True)) if is_list_like(returned, lambda: [*own.values()]) else {}
+    state = {}
+    for key, value in returned.items():
+        steps = str(key).split(".")
+        name = next((tail for start in range(len(steps)) if (tail := ".".join(steps[start:])) in own), None)
+        if name is None or name in state or getattr(value, "shape", None) != getattr(own[name], "shape", None):
+            return {}
+        state[name] = pytorch().as_tensor(value) if hasattr(value, "shape") else value
+    return state
 
 
 def _take_weights(net: Any, returned: Any) -> None:

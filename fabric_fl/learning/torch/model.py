@@ -25,7 +25,7 @@ from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.fingerprint import Probe, fixed_numbers
 from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.models.defaults import MAX_UNITS
-from fabric_fl.learning.models.description import PLAIN_MEAN, ModelDescription, ModelRequest
+from fabric_fl.learning.models.description import ModelDescription, ModelRequest
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.module_spec import FACTORY, KIND, OWN, Recipe, require_same_module, versions_of
 from fabric_fl.learning.torch.runtime import adapters, pytorch
@@ -454,8 +454,7 @@ def describe_torch_model(  # noqa: D417 - Recipe describes the other arguments
         initial = ModelBlob(Tensors.in_order(zip(names, module.weights(), strict=True)))
     except BlobError as error:
         raise ModelError(f"the weights cannot be sent: {error.message}", code="FL-MODEL-SHAPE") from error
-    task = {"server": dict(PLAIN_MEAN)} if module.has_statistics else {}
-    return ModelDescription(KIND, described.to_text(), loss, initial, task)
+    return ModelDescription(KIND, described.to_text(), loss, initial)
 
 
 def _are_probabilities(outputs: Array) -> bool:

@@ -18,16 +18,20 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import class_weights, require_max_examples, require_weighted_classes
-from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainingError
+from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError, TrainingError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
+from fabric_fl.learning.own_code.accounting import names_of
+from fabric_fl.learning.own_code.idle_fit import IdleFitCheck
 from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_unread_share
+from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
-from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, seeded
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, ConstantSeedCheck, seeded
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
 from fabric_fl.learning.torch.data import TorchData, features_and_labels, to_device
 from fabric_fl.learning.torch.distributed import RankGroup, rank_group_for
 from fabric_fl.learning.torch.dp_sgd import require_without_statistics, train_module_dp_sgd
+from fabric_fl.learning.torch.frozen import watch_tensor
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
 from fabric_fl.learning.torch.model import TaskModule, build_module, with_merged_adapters
 from fabric_fl.learning.torch.module_spec import KIND, OWN, Recipe
@@ -111,6 +115,7 @@ class TorchTrainer(BaseTrainer):
         is_builder = callable(model) and not isinstance(model, pytorch().nn.Module)
         self._own = model() if is_builder else model
         self._loss, self._fit = loss, None if fit is None else OwnLoop(fit)
+        self._constant_seed, self._idle_fit = ConstantSeedCheck(), IdleFitCheck()
         self._device = _device(device)
         self._autocast, self._accumulate = autocast, accumulate
         self._key: tuple[str, Layout] | None = None
@@ -120,6 +125,16 @@ class TorchTrainer(BaseTrainer):
     def adds_noise(self) -> bool:
         """Whether the trainer can train with DP-SGD, which it cannot with a custom loop or loss."""
         return self._fit is None and self._loss is None
+
+    @property
+    def runs_own_code(self) -> bool:
+        """Whether the organisation's own `fit` replaces the built-in loop."""
+        return self._fit is not None
+
+    @property
+    def own_code_of(self) -> str | None:
+        """The name with which messages refer to the owner of `fit`; None with the built-in loop."""
+        return None if self._fit is None else "your organisation" if self.site is None else self.site.name
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Check before the first round that module and data fit the task.
@@ -167,7 +182,8 @@ class TorchTrainer(BaseTrainer):
         arrays = self._train(task, model, seed).weights()
         if not all(np.isfinite(array).all() for array in arrays):
             raise _not_finite_error(self._data, "training diverged: the weights are not finite any more")
-        delta = (initial - array for initial, array in zip(model.tensors.arrays(), arrays, strict=True))
+        delta = [initial - array for initial, array in zip(model.tensors.arrays(), arrays, strict=True)]
+        self._idle_fit.require_work("`fit`", task.round, has_changed=any(array.any() for array in delta))
         return TrainResult(Tensors(dict(zip(model.tensors.names, delta, strict=True))), len(self._data))
 
     @contextmanager
@@ -306,10 +322,8 @@ class TorchTrainer(BaseTrainer):
             optimizer.step()
 
     def _run_own_loop(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
-        """Train with the user's `fit` instead of the built-in loop, then restore the frozen parameters."""
+        """Train with the user's `fit` instead of the built-in loop."""
         assert self._fit is not None
-        torch = pytorch()
-        frozen = [(name, part.detach().clone()) for name, part in module.frozen()]
         learnt = {name for name, part in module.net.named_parameters() if part.requires_grad}
         module.train()
         penalty, site = Penalty(task, [part for _, part in module.parts()]), self.site
@@ -318,7 +332,13 @@ class TorchTrainer(BaseTrainer):
             own["log"] = partial(site.metrics.log, task.round)
         data = self._data.in_form_of(self._given)
         job, read = track_reads(Job.of(task, seed, self._device, penalty=penalty, data=data, **own))
-        with nullcontext() if site is None else site.calling("fit"):
+        calling = nullcontext() if site is None else site.calling("fit")
+        with (
+            _keeping_unsent_weights(module),
+            self._idle_fit.counting_steps(),
+            self._constant_seed.around_fit(seed),
+            calling,
+        ):
             self._fit(module.called, job, penalty)
         penalty.require_used()
         if not self._has_warned and (misuse := penalty.misuse(len(self._data))):  # Such programs ran in 0.3.0.
@@ -330,10 +350,6 @@ class TorchTrainer(BaseTrainer):
         module.net.to(self._device)
         for name, part in module.net.named_parameters():
             part.requires_grad_(name in learnt)
-        now = module.net.state_dict(keep_vars=True)
-        with torch.no_grad():
-            for name, part in frozen:
-                now[name].copy_(part)
 
     def _check_weights_and_sampler(self, task: TrainingTask) -> None:
         """Raise DataError for sample weights, class weights or a `DataLoader` sampler that training could not honour.
@@ -455,6 +471,32 @@ class TorchTrainer(BaseTrainer):
         devices, forked = ((), "cuda") if kind == "cpu" else (None, kind)
         with GLOBAL_RNG_LOCK, torch.random.fork_rng(devices, device_type=forked), seeded(seed):
             yield
+
+
+@contextmanager
+def _keeping_unsent_weights(module: TaskModule) -> Iterator[None]:
+    """Raise TrainerError if the block changes a floating-point tensor that updates omit. Counters are only reset."""
+
+    def unsent() -> dict[str, Part]:
+        sent, torch = {id(tensor) for _, tensor in module.parts()}, pytorch()
+        return {
+            name: Part(name, tensor, Role.FROZEN)
+            for name, tensor in module.net.state_dict(keep_vars=True).items()
+            if torch.is_tensor(tensor) and tensor.is_floating_point() and id(tensor) not in sent
+        }
+
+    watches = {name: watch_tensor(part) for name, part in unsent().items()}
+    try:
+        yield
+    finally:
+        changed = [part for name, part in unsent().items() if name in watches and watches[name](part)]
+    if changed:
+        raise TrainerError(
+            f"`fit` has changed {names_of(changed)}, which the task does not send, so the change would be lost",
+            remedy="To train it together, the creator adds it to `trained` in a new task, or creates one from "
+            "`weights_of(module, send=[…])`. Otherwise leave it unchanged, and build your module again. Nothing was "
+            "sent.",
+        )
 
 
 @contextmanager

@@ -147,10 +147,8 @@ def test_a_model_without_usable_weights_is_rejected(model):
 
 
 def test_tasks_that_own_code_cannot_honour_are_rejected(tmp_path):
-    with pytest.raises(TaskFileError, match="nobody can vouch for the noise"):
+    with pytest.raises(TaskFileError, match=r"`job\.private`, which needs a `torch\.nn\.Module`"):
         OwnTask(tmp_path, LINE, privacy={"epsilon": 3})
-    with pytest.raises(TaskFileError, match="fedavg"):
-        OwnTask(tmp_path, {"norm.running_var": np.ones(2)}, server={"step": "fedadam"})
     with pytest.raises(ModelError, match=r"job\.penalty"):
         OwnTask(tmp_path, LINE, training={"algorithm": "fedprox"}).trainer(DATA, model=LINE, fit=step)
     stopping = OwnTask(tmp_path, LINE, stop={"metric": "dice", "direction": "max", "patience": 2})

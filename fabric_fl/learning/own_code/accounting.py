@@ -1,0 +1,174 @@
+"""Account for the arrays that updates omit: each is declared local, or is a counter, or `fit` must not change it."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError, TrainerError
+from fabric_fl.learning.own_code.arrays import as_array
+from fabric_fl.learning.own_code.roles import Part, Role
+
+Watch = Callable[[Part], Callable[[Part], bool]]
+"""Takes an array before `fit`, and returns a function that takes it afterwards and says whether it has changed."""
+
+_MOST_COUNTS = 1 << 20  # A larger integer array is no counter, so it need not be copied.
+_CHUNK = 1 << 20  # elements that are converted at a time
+_DIGITS = 4
+"""Hexadecimal digits of a checksum on the ledger. An array may come from the creator's data, so they are few."""
+
+
+def checksum(array: Array) -> int:
+    """Return the CRC-32 of an array's shape and values. Equal integers give the same one in any integer type."""
+    known, flat = zlib.crc32(repr(array.shape).encode()), np.ravel(array)
+    for start in range(0, flat.size, _CHUNK):
+        chunk = flat[start : start + _CHUNK]
+        known = zlib.crc32((chunk.astype("<i8") if chunk.dtype.kind in "biu" else chunk).view(np.uint8).data, known)
+    return known
+
+
+def short_checksum(part: Part) -> str:
+    """Return the checksum by which a task describes an array that all organisations must have."""
+    return f"{checksum(as_array(part.value)) % 16**_DIGITS:0{_DIGITS}x}"
+
+
+def unlike_the_creators(parts: Sequence[Part], checksums: str, roles: Collection[Role]) -> list[Part]:
+    """Return the arrays with these roles whose values the task's creator does not have.
+
+    Nothing is compared if the task has checksums of another number of arrays, or none, as in earlier versions.
+    """
+    known = [checksums[start : start + _DIGITS] for start in range(0, len(checksums), _DIGITS)]
+    compared = [part for part in parts if part.is_compared]
+    if len(compared) != len(known):
+        return []
+    return [part for part in compared if part.role in roles and short_checksum(part) not in known]
+
+
+def watch_array(before: Part) -> Callable[[Part], bool]:
+    """Watch an array by its checksum, without keeping a copy."""
+    known = checksum(as_array(before.value))
+    return lambda after: checksum(as_array(after.value)) != known
+
+
+class Account:
+    """Checks around each call of a user's `fit` what it does to the arrays that are not sent.
+
+    Args:
+        checksums: The task's checksums of the creator's arrays. A task of an earlier version has none, and all its
+            integer arrays are local.
+        caller: How error messages name the user's `fit`.
+
+    Attributes:
+        changed_local: Positions of the arrays that are declared local, and that any `fit` has changed.
+    """
+
+    def __init__(self, checksums: str, caller: str) -> None:
+        self._checksums, self._caller = checksums, caller
+        self.changed_local: set[int] = set()
+
+    @contextmanager
+    def around_fit(
+        self, parts: Callable[[], Sequence[Part]], watch: Watch, on_unlike: Callable[[Part], None] | None
+    ) -> Iterator[None]:
+        """Check after the block that it has changed only arrays which are sent, declared local, or counters.
+
+        Args:
+            parts: Returns the model's arrays as they are at that moment.
+            watch: Watches one array.
+            on_unlike: Called with a constant integer array or vocabulary that differs from the creator's; None if
+                these are not to be compared.
+
+        Raises:
+            TrainerError: Another array has changed.
+        """
+        before = dict(enumerate(parts()))
+        unlike = {
+            id(part)
+            for part in unlike_the_creators(
+                list(before.values()), self._checksums, () if on_unlike is None else (Role.INTEGER, Role.VOCABULARY)
+            )
+        }
+        watches = {place: watch(part) for place, part in before.items() if self._is_watched(part)}
+        counts = {place: _copy_of_counts(before[place]) for place in watches}
+        try:
+            yield
+        finally:  # A watch undoes harmless changes, so that the same call can continue after an interruption.
+            after = parts()
+            changed = {place for place, has_changed in watches.items() if has_changed(after[place])}
+        self.changed_local |= {place for place in changed if after[place].role is Role.LOCAL}
+        unaccounted = sorted(changed - self.changed_local)
+        if lost := [after[place] for place in unaccounted if not _has_counted(counts[place], after[place])]:
+            raise _lost_change_error(self._caller, lost)
+        constant = [part for place, part in before.items() if id(part) in unlike and place not in changed]
+        if constant and on_unlike is not None:
+            on_unlike(constant[0])
+
+    def _is_watched(self, part: Part) -> bool:
+        return part.role in (Role.FROZEN, Role.LOCAL) or (part.is_compared and bool(self._checksums))
+
+
+def unlike_error(part: Part) -> ModelError:
+    """Return the error for a constant integer array or vocabulary that differs from the creator's."""
+    name = part.name.removesuffix(":0")
+    choices = (
+        f'The creator can also give its own to all, with `weights_of(model, send=["{name}"])`, or let each '
+        f'organisation keep one, with `local=["{name}"]`.'
+        if part.role is Role.INTEGER
+        else "Give all organisations' layers one vocabulary, with `vocabulary=`, instead of adapting each."
+    )
+    return ModelError(
+        f"your model's {name} differs from that of the task's creator, so the organisations' weights would not fit "
+        "together",
+        code="FL-MODEL-SHAPE",
+        remedy=f"Build the model as the creator does, with the same seed. {choices} Nothing was sent.",
+    )
+
+
+def names_of(parts: Sequence[Part]) -> str:
+    """Return the name of the first array for a message, with the number of the others."""
+    return parts[0].name.removesuffix(":0") + (f" and {len(parts) - 1} more" if parts[1:] else "")
+
+
+def _copy_of_counts(part: Part) -> Array | None:
+    """Return a copy of an array that may be a counter; None for any other."""
+    if part.role is not Role.INTEGER or np.prod(part.shape) > _MOST_COUNTS:
+        return None
+    return np.array(as_array(part.value))
+
+
+def _has_counted(before: Array | None, part: Part) -> bool:
+    """Return whether a changed integer array is a counter: no element has fallen, or it is a random key of JAX."""
+    if before is None or before.dtype.kind == "b" or before.shape != part.shape:
+        return False
+    return before.dtype == np.uint32 or bool((as_array(part.value) >= before).all())
+
+
+def _lost_change_error(caller: str, lost: Sequence[Part]) -> TrainerError:
+    if lost[0].role is Role.VOCABULARY:
+        remedy = "Adapt the layer before the task is created, to the same words in all organisations."
+    else:
+        patterns = str(_patterns_for(lost)).replace("'", '"')
+        remedy = (
+            f"To train it together, the creator writes `weights_of(model, send={patterns})` in a new task; to keep it "
+            f"in each organisation, `local={patterns}`. Otherwise leave it unchanged, and build your model again."
+        )
+    return TrainerError(
+        f"{caller} has changed {names_of(lost)}, which the task does not send, so the change would be lost",
+        remedy=f"{remedy} Nothing was sent.",
+    )
+
+
+def _patterns_for(parts: Sequence[Part]) -> list[str]:
+    """Return the arrays' names or, if there are many, patterns for the outermost layers that contain them."""
+    names = [part.name.removesuffix(":0") for part in parts if part.role is not Role.VOCABULARY]
+    if len(names) <= 4:
+        return names
+    layers = (name.replace("/", ".").partition(".")[0] for name in names)
+    patterns = (
+        name if name == layer else f"{name[: len(layer) + 1]}*" for name, layer in zip(names, layers, strict=True)
+    )
+    return list(dict.fromkeys(patterns))

@@ -1,0 +1,41 @@
+"""Convert the tensors of any library to numpy, and walk through nested containers of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.tff.unwrap import is_from
+
+
+def as_array(value: Any) -> Array:
+    """Convert a tensor of any library to a numpy array. Narrow floats, such as bfloat16, become float32."""
+    if is_from(value, "torch"):
+        value = value.detach().cpu()
+        return np.asarray((value.float() if value.is_floating_point() and value.element_size() < 4 else value).numpy())
+    array = np.asarray(value.numpy() if hasattr(value, "numpy") else value)
+    return array.astype(np.float32) if array.dtype.name.startswith(("bfloat", "float8")) else array
+
+
+def leaves(tree: Any, name: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield (path, value) for each leaf of nested lists, tuples and dicts, with paths such as `dense.0`."""
+    if isinstance(tree, Mapping | list | tuple):
+        for key, inner in keyed_children(tree):
+            yield from leaves(inner, dotted_path(name, key))
+    elif tree is not None:
+        yield name or "weights", tree
+
+
+def keyed_children(tree: Any) -> Iterator[tuple[Any, Any]]:
+    """Return the (key, value) pairs of a dict, named tuple, tuple or list; a sequence's keys are its indices."""
+    if isinstance(tree, Mapping):
+        return iter(tree.items())
+    return zip(getattr(tree, "_fields", range(len(tree))), tree, strict=True)
+
+
+def dotted_path(name: str, key: Any) -> str:
+    """Return the path `name.key` of an element in nested containers; only the key if `name` is empty."""
+    return f"{name}.{key}" if name else str(key)

@@ -1,0 +1,48 @@
+"""Keep the arrays that `weights_of` declares local in the private folder, so that they survive a restart."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from io import BytesIO
+
+import numpy as np
+
+from fabric_fl.aggregation import Tensors
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.local_state import LocalState
+from fabric_fl.learning.own_code.arrays import as_array
+from fabric_fl.learning.own_code.roles import Part
+from fabric_fl.learning.own_code.weights import without_index
+
+
+class LocalArrays:
+    """The local arrays that a user's `fit` has changed, by their positions in the model.
+
+    A `LocalState` holds only finite float32 values. So each array is stored as the bytes of its .npy file, two in a
+    value, which keeps any type exactly.
+
+    Args:
+        state: The store in the private folder; None to store nothing.
+    """
+
+    def __init__(self, state: LocalState | None) -> None:
+        self._state = state
+
+    def stored(self, before: int | None = None) -> dict[int, Array]:
+        """Return the arrays after the newest round, or after the newest one that trained a model below `before`."""
+        newest = None if self._state is None else self._state.newest(before)
+        return {
+            int(without_index(name)): np.load(BytesIO(values.astype("<u2").tobytes()), allow_pickle=False)
+            for name, values in (() if newest is None else newest[1].items())
+        }
+
+    def save(self, number: int, parts: Sequence[Part], changed: Collection[int]) -> None:
+        """Store, for the round of model `number`, the arrays that have changed, now or before a restart."""
+        if self._state is not None and (places := sorted({*changed, *self.stored()})):
+            self._state.save(number, Tensors.in_order((f"{place}", _packed(parts[place])) for place in places))
+
+
+def _packed(part: Part) -> Array:
+    file = BytesIO()
+    np.save(file, as_array(part.value), allow_pickle=False)
+    return np.frombuffer(file.getvalue() + bytes(file.tell() % 2), "<u2")

@@ -1,0 +1,107 @@
+"""Check that a task's `quantisation` neither clips the update of a user's `fit` nor rounds it away."""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Callable, Mapping
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.aggregation.quantisation import USUAL_BOUND, USUAL_F, advice_for
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import DataError, TrainerError
+from fl_chaincode.records import Task
+
+logger = logging.getLogger(__name__)
+
+_NOTICEABLE = 1e-3
+"""A smaller relative change of an array or of the loss may vanish."""
+
+
+def require_representable(
+    task: Task, number: int, model: ModelBlob, delta: Tensors, caller: str, loss_of: Callable[[ModelBlob], float]
+) -> None:
+    """Stop before an update is sent if quantising it would give a wrong model that the task does not ask for.
+
+    A task asks for clipping with a norm bound or a smaller `bound` than the default, and for rounding with a smaller
+    `f`. Rounding is an error only in the first round, because the updates of a model that converges become tiny.
+
+    Args:
+        task: The task's record.
+        number: Number of the model that is being trained.
+        model: The model from which training began.
+        delta: The update.
+        caller: How messages name the user's `fit`.
+        loss_of: Returns a model's held-out loss.
+
+    Raises:
+        TrainerError: Values would be clipped, or changes that matter would vanish (FL-TRAIN-QUANTISATION).
+    """
+    largest = {name: _magnitude(array) for name, array in delta.items()}
+    worst, limit = max(largest, key=largest.__getitem__), task.quantisation.bound * 2.0**-task.quantisation.f
+    if (
+        largest[worst] > limit
+        and task.quantisation.bound >= USUAL_BOUND
+        and float(task.aggregation.norm or "inf") > limit
+    ):
+        raise _quantisation_error(
+            f"{caller} has changed {_plain(worst)} by {largest[worst]:.3g}, and the task would clip that to {limit:g}",
+            advice_for(largest[worst]),
+        )
+    lost = {name: size for name, size in largest.items() if 0 < size <= _step(task) / 2}
+    is_whole = len(lost) == np.count_nonzero(list(largest.values()))
+    if not is_whole:
+        lost = {name: size for name, size in lost.items() if size > _NOTICEABLE * _magnitude(model.tensors[name])}
+    if not lost or not (is_whole or number == 1):
+        return
+    name = max(lost, key=lost.__getitem__)
+    message = f"{caller} has changed {_plain(name)} by at most {lost[name]:.3g}, which the task rounds to 0"
+    message += ", like the whole update" if is_whole and len(delta) > 1 else ""
+    advice = advice_for(largest[worst], lost[name])
+    matters = is_whole or _changes_loss(model, delta, lost, loss_of)
+    if matters and number == 1 and task.quantisation.f >= USUAL_F:
+        raise _quantisation_error(message, advice)
+    if matters is not False:
+        harmless = "the model has converged" if is_whole else "it has no effect, like a bias before a normalisation"
+        logger.warning("%s. That is harmless if %s. Otherwise: %s", message, harmless, advice)
+
+
+def _step(task: Task) -> float:
+    """Return the smallest change that an update can hold. Masked updates leave room for the sum of their group."""
+    room = 1 if task.masking is None else len(task.trainers) // task.masking.groups * task.quantisation.bound / 2**29
+    return max(1, room) * 2.0**-task.quantisation.f
+
+
+def _changes_loss(
+    model: ModelBlob, delta: Tensors, lost: Mapping[str, float], loss_of: Callable[[ModelBlob], float]
+) -> bool | None:
+    """Return whether the held-out loss depends on the changes of the arrays in `lost`; None without a holdout."""
+
+    def loss_without(omitted: Mapping[str, float]) -> float:
+        arrays = model.tensors.items()
+        trained = {name: array if name in omitted else np.subtract(array, delta[name]) for name, array in arrays}
+        return loss_of(ModelBlob(Tensors(trained).astype(np.float32)))
+
+    try:
+        trained, again, rounded = loss_without({}), loss_without({}), loss_without(lost)
+    except DataError as error:
+        if error.code != "FL-DATA-HOLDOUT":
+            raise
+        return None
+    if not math.isclose(trained, again, rel_tol=_NOTICEABLE / 100):  # The loss is too noisy to decide.
+        return None
+    return not math.isclose(trained, rounded, rel_tol=_NOTICEABLE)
+
+
+def _magnitude(array: Array) -> float:
+    return max(float(array.max()), -float(array.min())) if array.size else 0.0
+
+
+def _plain(name: str) -> str:
+    return f"the array {name.partition(':')[2]!r}"
+
+
+def _quantisation_error(message: str, advice: str) -> TrainerError:
+    return TrainerError(message, code="FL-TRAIN-QUANTISATION", remedy=f"{advice} Nothing was sent.")

@@ -1,0 +1,49 @@
+"""Check that a user's `fit` leaves a PyTorch module's frozen tensors as they are, without keeping a copy of them."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable
+from typing import Any
+
+from fabric_fl.learning.own_code.roles import Part
+from fabric_fl.learning.torch.runtime import pytorch
+
+_MOVED_BY_FORWARD = ("running_mean", "running_var", "weight_u", "weight_v", "._u", "._v")
+"""The small buffers of batch and spectral normalisation, which change in training mode even if the layer is frozen."""
+
+
+def watch_tensor(before: Part) -> Callable[[Part], bool]:
+    """Return a function that takes a frozen tensor after `fit`, and says whether `fit` has changed its values.
+
+    That function undoes two harmless changes: those of a frozen normalisation in training mode, and the rounding when
+    `fit` casts the module to another type. For the second it needs no copy: casting and moving give a tensor new
+    memory, and the old one is kept until `fit` has ended.
+    """
+    is_moved_by_forward = before.name.endswith(_MOVED_BY_FORWARD)
+    original = before.value.detach().clone() if is_moved_by_forward else before.value.detach()
+    known = _checksum(original)
+
+    def has_changed(after: Part) -> bool:
+        now = after.value.detach()
+        if now.shape != original.shape or _checksum(original) != known:
+            return True
+        if (now.data_ptr(), now.device, now.dtype) == (original.data_ptr(), original.device, original.dtype):
+            return False
+        if not (is_moved_by_forward or _is_cast_of(now, original)):
+            return True
+        now.copy_(original)
+        return False
+
+    return has_changed
+
+
+def _is_cast_of(now: Any, original: Any) -> bool:
+    """Return whether a tensor has another's values, perhaps after passing through a narrower floating-point type."""
+    torch, known = pytorch(), _checksum(now)
+    narrow = (torch.float32, torch.bfloat16, torch.float16) if original.is_floating_point() else ()
+    return any(_checksum(original.to(dtype).to(now.dtype)) == known for dtype in (original.dtype, *narrow))
+
+
+def _checksum(tensor: Any) -> int:
+    return zlib.crc32(tensor.cpu().contiguous().reshape(-1).view(pytorch().uint8).numpy())

@@ -39,6 +39,10 @@ def test_own_code_with_pytorch():
     run_cases("own_torch_cases", *TORCH)
 
 
+def test_released_tasks_with_pytorch():
+    run_cases("released_torch_cases", *TORCH)
+
+
 def test_own_code_with_keras_3():
     run_cases("own_keras_cases", *KERAS)
 

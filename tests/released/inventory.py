@@ -26,11 +26,17 @@ PACKAGES = tuple(filter(importlib.util.find_spec, ("fabric_fl", "fabric_ccaas", 
 DOCUMENTED = re.compile(
     r"^\s*from ((?:fabric_fl|fabric_ccaas|fl_chaincode|hlf)\b[\w.]*) import ([\w, ]+)", re.MULTILINE
 )
+# What the manual offers to plug-ins in its text, without an import statement.
+OFFERED = (
+    ("fabric_fl.learning.registry", "Kind"),
+    ("fabric_fl.analyses.encoding", "steps"),
+    ("fabric_fl.analyses.encoding", "from_steps"),
+)
 
 
 def python(root: Path) -> dict[str, dict]:
     """Return every released object by the path under which it is imported."""
-    names = set(documented(root)) | set(listed())
+    names = {*documented(root), *listed(), *OFFERED}
     things: dict[str, dict] = {}
     mentioned: dict[type, None] = {}
     for module, name in sorted(names):

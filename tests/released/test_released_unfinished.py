@@ -16,26 +16,31 @@ from fabric_fl.workspace.approval_requests import ApprovalCheck, RunInputs
 from fabric_fl.workspace.folder import Workspace
 from hlf.profile import ConnectionProfile
 
-VERSION = Path(__file__).with_name("de7777f2")
-EXPECTED = json.loads((VERSION / "unfinished.json").read_text())
+VERSIONS = sorted(path.parent for path in Path(__file__).parent.glob("*/unfinished.json"))
+
+
+@pytest.fixture(scope="module", params=VERSIONS, ids=lambda version: version.name)
+def version(request):
+    return request.param
 
 
 @pytest.fixture(scope="module")
-def home(tmp_path_factory):
+def home(version, tmp_path_factory):
     home = tmp_path_factory.mktemp("released")
-    with tarfile.open(VERSION / "unfinished.tar.xz") as archive:
+    with tarfile.open(version / "unfinished.tar.xz") as archive:
         archive.extractall(home, filter="data")
     with Network(4, directory=home, command=None):
         yield home
 
 
 @pytest.mark.parametrize("task", HALF_DONE)
-def test_a_half_done_task_ends_with_the_same_models_and_payments(home, task):
-    assert outcome(home, task)["digests"] == EXPECTED[task]["digests"][:STOPPED_IN]
+def test_a_half_done_task_ends_with_the_same_models_and_payments(version, home, task):
+    expected = json.loads((version / "unfinished.json").read_text())[task]
+    assert outcome(home, task)["digests"] == expected["digests"][:STOPPED_IN]
 
     train(home, task)
 
-    assert outcome(home, task) == EXPECTED[task]
+    assert outcome(home, task) == expected
 
 
 @pytest.mark.parametrize("task", APPROVED)

@@ -1,0 +1,264 @@
+"""Write a network with half-done tasks that organisations train with their own code.
+
+    python tests/released/leave_own_code.py tests/released/VERSION
+
+runs it with the version on PYTHONPATH, which needs Keras 2 and PyTorch. The digests and payments come from a copy, in
+which that version finishes the tasks. No `fit` draws a random number, so the digests do not depend on seeds. All
+records are made up.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import shutil
+import sys
+import tempfile
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+from leave import Stopped, pack
+from leave_unfinished import outcome
+
+import fabric_fl as fl
+from fabric_fl.testing import Network
+
+NAMES = ("North", "South", "East")
+SIZES = (24, 8, 16)
+ROUNDS, STOPPED_IN = 4, 2
+GRID = 64
+"""A library's last bits depend on its version and on the processor, so its results are rounded to 1 / GRID."""
+
+Records = tuple[np.ndarray, np.ndarray]
+
+
+def records(site: int, count: int, first: int = 0) -> Records:
+    """Return features `[count, 2]` and targets `[count]`, whose line differs from the other organisations'."""
+    number = np.arange(first, first + count)
+    x = np.stack([(number * 7 + site) % 11 - 5, (number * 5) % 13 - 6 + site], axis=1) / 4
+    return x, (1 + site) * x[:, 0] - x[:, 1] + site / 2 + (number % 3 - 1) / 8
+
+
+def mean(values: np.ndarray) -> float:
+    """Return the mean, with the same bits on every processor."""
+    return math.fsum(values) / len(values)
+
+
+def residuals(slopes: np.ndarray, intercept: np.ndarray, data: Records) -> np.ndarray:
+    x, y = data
+    return x[:, 0] * float(slopes[0]) + x[:, 1] * float(slopes[1]) + float(intercept[0]) - y
+
+
+def squared_error(slopes: np.ndarray, intercept: np.ndarray, data: Records) -> float:
+    errors = residuals(slopes, intercept, data)
+    return mean(errors * errors)
+
+
+def descend(slopes: np.ndarray, intercept: np.ndarray, data: Records, rate: float) -> list[np.ndarray]:
+    """Return the slopes and the intercept after one step of gradient descent."""
+    errors = residuals(slopes, intercept, data)
+    gradient = np.array([mean(errors * column) for column in data[0].T])
+    return [slopes.astype(np.float64) - rate * gradient, intercept.astype(np.float64) - rate * mean(errors)]
+
+
+def line() -> dict[str, np.ndarray]:
+    return {"slopes": np.zeros(2, np.float32), "intercept": np.zeros(1)}
+
+
+def fit_line(model: dict, job: Any) -> dict:
+    slopes, intercept = descend(model["slopes"], model["intercept"], job.data, 0.25)
+    return {"slopes": slopes, "intercept": intercept}
+
+
+def evaluate_line(model: dict, data: Records) -> dict[str, float]:
+    return {"loss": squared_error(model["slopes"], model["intercept"], data)}
+
+
+def normalised_line() -> dict:
+    statistics = {"running_mean": np.zeros(2, np.float32), "running_var": np.ones(2, np.float32)}
+    return {"norm": {**statistics, "batches": np.array(0)}, "line": line()}
+
+
+def normalised(norm: dict, data: Records) -> Records:
+    return (data[0] - norm["running_mean"]) / np.sqrt(norm["running_var"].astype(np.float64)), data[1]
+
+
+def fit_normalised_line(model: dict, job: Any) -> dict:
+    columns, old = job.data[0].T, model["norm"]
+    means = np.array([mean(column) for column in columns])
+    variances = np.array([mean(column * column) for column in columns]) - means * means
+    norm = {
+        "running_mean": (old["running_mean"] + means) / 2,
+        "running_var": (old["running_var"] + variances) / 2,
+        "batches": old["batches"] + 1,
+    }
+    slopes, intercept = descend(model["line"]["slopes"], model["line"]["intercept"], normalised(norm, job.data), 0.25)
+    return {"norm": norm, "line": {"slopes": slopes, "intercept": intercept}}
+
+
+def evaluate_normalised_line(model: dict, data: Records) -> dict[str, float]:
+    return evaluate_line(model["line"], normalised(model["norm"], data))
+
+
+def client_parameters() -> list[np.ndarray]:
+    return [np.zeros(2, np.float32), np.array(3), np.zeros(1)]
+
+
+class Client:
+    """A Flower-style client whose learning rate falls with a counter, which grows differently in each organisation."""
+
+    def __init__(self, site: int) -> None:
+        self._site, self._data, self._holdout = site, records(site, SIZES[site]), records(site, 12, 100)
+
+    def fit(self, parameters: list[np.ndarray], _config: dict) -> tuple[list[np.ndarray], int, dict]:
+        slopes, counter, intercept = parameters
+        slopes, intercept = descend(slopes, intercept, self._data, 1 / int(counter))
+        return [slopes, counter + 1 + self._site, intercept], SIZES[self._site], {}
+
+    def evaluate(self, parameters: list[np.ndarray], _config: dict) -> tuple[float, int, dict]:
+        return squared_error(parameters[0], parameters[2], self._holdout), len(self._holdout[1]), {}
+
+
+def steps(*shape: int) -> np.ndarray:
+    """Return initial weights that are not random."""
+    return ((np.arange(math.prod(shape)) * 3 % 7 - 2) / 4).reshape(shape).astype(np.float32)
+
+
+def rounded(values: np.ndarray) -> np.ndarray:
+    """Return multiples of 1 / GRID. They change at 0.618, not at 0.5, which simple fractions would hit exactly."""
+    return np.floor(values * GRID + 0.382) / GRID
+
+
+def torch_module() -> Any:
+    """Return a module with a frozen layer, BatchNorm, and an integer buffer that is equal in all organisations."""
+    import torch
+
+    class Module(torch.nn.Module):
+        def __init__(self) -> None:
+            super().__init__()
+            self.base, self.norm, self.head = torch.nn.Linear(2, 3), torch.nn.BatchNorm1d(3), torch.nn.Linear(3, 1)
+            self.register_buffer("order", torch.tensor([2, 0, 1]))
+            for parameter in (*self.base.parameters(), *self.head.parameters()):
+                parameter.data = torch.from_numpy(steps(*parameter.shape))
+            self.base.requires_grad_(False)
+
+        def forward(self, x: Any) -> Any:
+            return self.head(self.norm(self.base(x)[:, self.order]))[:, 0]
+
+    return Module()
+
+
+def fit_torch_module(model: Any, job: Any) -> None:
+    import torch
+
+    x, y = (torch.tensor(part, dtype=torch.float32) for part in job.data)
+    trained = [parameter for parameter in model.parameters() if parameter.requires_grad]
+    optimizer = torch.optim.SGD(trained, lr=0.1)
+    optimizer.zero_grad()
+    torch.nn.functional.mse_loss(model(x), y).backward()
+    optimizer.step()
+    for tensor in (*trained, model.norm.running_mean, model.norm.running_var):
+        tensor.data.copy_(torch.from_numpy(rounded(tensor.detach().numpy())))
+
+
+def keras_model() -> Any:
+    """Return a model of Keras 2 with a frozen layer and batch normalisation."""
+    import tensorflow as tf
+
+    layers = tf.keras.layers
+    base, head = layers.Dense(3, input_shape=(2,), trainable=False, name="base"), layers.Dense(1, name="head")
+    model = tf.keras.Sequential([base, layers.BatchNormalization(momentum=0.9, name="norm"), head])
+    for layer in (base, head):
+        layer.set_weights([steps(*weight.shape) for weight in layer.weights])
+    model.compile(tf.keras.optimizers.SGD(0.1), "mse", run_eagerly=True)
+    return model
+
+
+def fit_keras_model(model: Any, job: Any) -> None:
+    model.train_on_batch(*job.data)
+    for layer in model.layers[1:]:
+        layer.set_weights([rounded(values) for values in layer.get_weights()])
+
+
+class Program(NamedTuple):
+    """A task's model, its other fields, and the organisations' code. Without `fit`, they have a `Client`."""
+
+    build: Callable[[], Any]
+    fields: dict[str, Any]
+    fit: Callable[..., Any] | None = None
+    evaluate: Callable[..., Any] | None = None
+
+
+PAID = {"budget": 1000}
+UNSCORED = {"scoring": {"rule": "none"}}
+PROGRAMS = {
+    "plain": Program(line, PAID, fit_line, evaluate_line),
+    "masked": Program(line, {**PAID, "masking": {"groups": 1}}, fit_line, evaluate_line),
+    "client": Program(client_parameters, PAID),
+    "fedadam": Program(line, {**PAID, "server": {"step": "fedadam", "learning_rate": 0.1}}, fit_line, evaluate_line),
+    "statistics": Program(normalised_line, PAID, fit_normalised_line, evaluate_normalised_line),
+    "keras": Program(keras_model, UNSCORED, fit_keras_model),
+    "torch": Program(torch_module, UNSCORED, fit_torch_module),
+}
+
+
+def create(home: Path, task: str) -> dict:
+    """Create a task, or find it as a creator's program does after a restart; return its record."""
+    program = PROGRAMS[task]
+    with fl.connect(home / "org1") as me:
+        model = fl.weights_of(program.build())
+        return me.create_task(task, model, rounds=ROUNDS, seed=1, min_updates=len(NAMES), **program.fields).to_json()
+
+
+def train(home: Path, task: str, stopped_in: int | None = None) -> None:
+    """Run all organisations' jobs to the end, or until each has submitted its update of one round."""
+    program = PROGRAMS[task]
+
+    def on_step(step: str, _task: str, number: int) -> None:
+        if (step, number) == ("submitted", stopped_in):
+            raise Stopped
+
+    def take_part(site: int) -> None:
+        with fl.Participant.connect(home / f"org{site + 1}", on_step=on_step) as me, suppress(Stopped):
+            if program.fit is None:
+                me.train(task, client=Client(site))
+                return
+            scoring = {"holdout": records(site, 12, 100), "evaluate": program.evaluate} if program.evaluate else {}
+            me.train(task, records(site, SIZES[site]), model=program.build, fit=program.fit, **scoring)
+
+    with ThreadPoolExecutor(len(NAMES)) as pool:
+        list(pool.map(take_part, range(len(NAMES))))
+
+
+def leave(folder: Path) -> None:
+    """Write ``own-code.tar.xz`` and ``own-code.json`` into a folder."""
+    with tempfile.TemporaryDirectory() as temporary:
+        home, copy = Path(temporary, "home"), Path(temporary, "copy")
+        with Network(len(NAMES), directory=home, command=None):
+            for number, name in enumerate(NAMES, 1):
+                with fl.connect(home / f"org{number}") as me:
+                    if number == 1:
+                        me.ledger.init_consortium()
+                    me.register(name)
+                    me.ledger.issue("budget", "Org1MSP", 5000)
+            created = {task: create(home, task) for task in PROGRAMS}
+            for task in PROGRAMS:
+                train(home, task, STOPPED_IN)
+        shutil.rmtree(home / "logs")
+        shutil.copytree(home, copy)
+        with Network(len(NAMES), directory=copy, command=None):
+            for task in PROGRAMS:
+                assert create(copy, task) == created[task]
+                train(copy, task)
+            expected = {task: {"record": created[task], "outcome": outcome(copy, task)} for task in PROGRAMS}
+        pack(home, folder / "own-code.tar.xz")
+        lines = (f"{json.dumps(task)}: {json.dumps(stored)}" for task, stored in expected.items())
+        (folder / "own-code.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
+
+
+if __name__ == "__main__":
+    leave(Path(sys.argv[1]))

@@ -89,12 +89,19 @@ def test_every_released_name_can_be_used_as_before(released):
 
 
 def test_released_names_outside_the_inventory_still_work():
-    """The manual names `Kind`, and the docstring of `fabric_fl.errors` lists the errors."""
+    """Plug-ins read `KINDS`, and the docstring of `fabric_fl.errors` lists the errors."""
     kinds = importlib.import_module("fabric_fl.learning.kinds").KINDS
 
     assert (kinds["survival"].answers, kinds["numpy-mlp"].answers) == (True, False)
     assert importlib.import_module("fabric_fl.ledger.shown").ShownError.code == "FL-MASK-SHOWN"
     assert importlib.import_module("fabric_fl.desk.parts").PartError.code == "FL-PART"
+
+
+@pytest.mark.parametrize("module", ["fabric_fl.statistics.study", "fabric_fl.analyses.study"])
+def test_a_plug_in_still_reports_too_few_records(module):
+    error = importlib.import_module(module).too_few("no records are left")
+
+    assert (error.code, error.message) == ("FL-DATA-TOO-FEW", "no records are left")
 
 
 def test_every_released_command_accepts_its_released_options(released):

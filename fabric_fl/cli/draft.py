@@ -201,12 +201,12 @@ def _draft_part(file: Path, target: str | None, options: ReadingOptions, profile
 
 
 def _own_name(profile: Path) -> str:
-    """Return the organisation's registered name, or its MSP ID if it has not registered."""
+    """Return the organisation's registered name, or its MSP ID if it has not registered or the name is ambiguous."""
     from fabric_fl.cli.support.session import open_session
+    from fabric_fl.sdk.names import references
 
     with open_session(profile) as session:
-        names = {who.msp_id: who.name for who in session.ledger.participants()}
-        return names.get(session.msp_id, session.msp_id)
+        return references(session.ledger).get(session.msp_id, session.msp_id)
 
 
 def _prompt_target(file: Path, options: ReadingOptions) -> str:
@@ -225,14 +225,16 @@ def _prompt_trainers(profile: Path | None) -> tuple[str, ...]:
     registered: tuple[str, ...] = ()
     if profile is not None:
         from fabric_fl.cli.support.session import open_session
+        from fabric_fl.sdk.names import references
         from fl_chaincode.records import ACTIVE
 
         with open_session(profile) as session:
-            registered = tuple(who.name for who in session.ledger.participants() if who.status == ACTIVE)
+            names = references(session.ledger)
+            registered = tuple(names[who.msp_id] for who in session.ledger.participants() if who.status == ACTIVE)
     if not sys.stdin.isatty():
         return registered
-    names = click.prompt("Trainers, separated by commas", default=", ".join(registered) or None, err=True)
-    return tuple(name.strip() for name in names.split(",") if name.strip())
+    typed = click.prompt("Trainers, separated by commas", default=", ".join(registered) or None, err=True)
+    return tuple(name.strip() for name in typed.split(",") if name.strip())
 
 
 def _task_yaml(target: str, trainers: tuple[str, ...], population: Population | None) -> str:

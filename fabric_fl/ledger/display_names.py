@@ -98,7 +98,8 @@ def distinct(registered: Mapping[str, str]) -> dict[str, str]:
 
     def shown(msp_id: str, name: str) -> str:
         is_clear = times[_skeleton(name)] == 1 and not any(f"({other})" in name for other in visible)
-        return msp_id if not name else name if is_clear else f"{name} ({msp_id})"
+        is_others_id = name != msp_id and name in visible
+        return msp_id if not name else name if is_clear and not is_others_id else f"{name} ({msp_id})"
 
     return {msp_id: shown(msp_id, name) for msp_id, name in visible.items()}
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from fabric_fl.data.words import folded
-from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger import FLLedger
 from fabric_fl.sdk.errors import UnknownNameError
-from fabric_fl.tasks.resolve import msp_id_of
+from fabric_fl.tasks.resolve import member_ids, msp_id_of
 from fabric_fl.tasks.taskfile import TaskFileError
 from fl_chaincode.args import MSP_ID
 
@@ -25,7 +27,7 @@ def organisation_id(ledger: FLLedger, given: str, *, unregistered: bool = False)
     """
     participants = ledger.participants()
     is_name = any(folded(each.name) == folded(given) for each in participants)
-    if MSP_ID.fullmatch(given) and (given in _consortium_msp_ids(ledger) if is_name else unregistered):
+    if MSP_ID.fullmatch(given) and (given in member_ids(ledger) if is_name else unregistered):
         return given
     try:
         return msp_id_of(given, participants, "organisation")
@@ -33,9 +35,15 @@ def organisation_id(ledger: FLLedger, given: str, *, unregistered: bool = False)
         raise UnknownNameError(error.message, remedy=error.remedy) from None
 
 
-def _consortium_msp_ids(ledger: FLLedger) -> tuple[str, ...]:
-    """Return the MSP IDs of the consortium's members; empty if the ledger has no record of the consortium yet."""
-    try:
-        return tuple(ledger.consortium().organisations)
-    except LedgerRefused:  # The consortium has not been recorded yet.
-        return ()
+def references(ledger: FLLedger) -> dict[str, str]:
+    """Return, by MSP ID, how a task file can name each registered organisation.
+
+    That is its name, or its MSP ID if the name is also another organisation's name or MSP ID.
+    """
+    participants = ledger.participants()
+    ids = {*member_ids(ledger), *(each.msp_id for each in participants)}
+    times = Counter(folded(each.name) for each in participants)
+    return {
+        each.msp_id: each.name if times[folded(each.name)] == 1 and each.name not in ids else each.msp_id
+        for each in participants
+    }

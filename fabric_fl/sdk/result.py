@@ -72,8 +72,11 @@ class Scores(PrintableTable, Mapping[str, Score]):
     def __init__(
         self, scores: Sequence[Score], contributions: Contributions, task: str, findings: Sequence[str] = ()
     ) -> None:
-        names = [folded(score.name) for score in scores]
-        self._scores = {score.name if names.count(folded(score.name)) == 1 else score.msp_id: score for score in scores}
+        names, ids = [folded(score.name) for score in scores], {score.msp_id for score in scores}
+        self._scores = {
+            score.name if names.count(folded(score.name)) == 1 and score.name not in ids else score.msp_id: score
+            for score in scores
+        }
         self._contributions, self._task = contributions, task
         self.note = contributions.unscored or ""
         self.findings = tuple(findings)
@@ -181,6 +184,7 @@ class Result:
 
         `build` is a function that returns the model as a native object, such as a Keras model or a `torch.nn.Module`.
         """
+        ledger = ledger.tolerant()
         task, rounds = model.task, ledger.scores(model.task.id).rounds
         settled = [scored.settlement for scored in rounds if scored.settlement is not None]
         is_measured = any(settlement.metrics or settlement.scores for settlement in settled)

@@ -14,7 +14,7 @@ from fabric_fl.data import DataSpec
 from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.registry import import_object, kind_of
-from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError
 from fabric_fl.tasks.taskgroup import COUNTS, Question
@@ -51,11 +51,11 @@ def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) ->
                 return plain
     spec = dict(draft.spec)
     if _has_organisation_lists(spec):
-        participants = ledger.participants()
+        participants, members = ledger.participants(), member_ids(ledger)
         for field in ("trainers", "validators"):
-            spec[field] = [msp_id_of(name, participants, field) for name in spec[field]]
+            spec[field] = [msp_id_of(name, participants, field, members) for name in spec[field]]
         if spec.get("crossing"):
-            spec["data"] = _linked_data_with_msp_ids(spec, participants)
+            spec["data"] = _linked_data_with_msp_ids(spec, participants, members)
     if "validators" in draft.defaults:
         members = ledger.consortium().organisations
         spec["validators"] = drawn_validators(str(spec["id"]), spec["trainers"], members)
@@ -132,11 +132,13 @@ def _with_original_defaults(spec: dict[str, Any], existing: Task, defaults: froz
     return {name: value for name, value in spec.items() if name not in defaults} | kept
 
 
-def _linked_data_with_msp_ids(spec: Mapping[str, Any], participants: Sequence[Participant]) -> str:
+def _linked_data_with_msp_ids(
+    spec: Mapping[str, Any], participants: Sequence[Participant], members: Sequence[str]
+) -> str:
     """Return the `data` field of a linked (vertical) analysis, with its parties' names replaced by MSP IDs."""
     terms = DataSpec.from_text(spec["data"])
     assert terms.crossing is not None  # what the kind of model fixes follows from it
-    ids = {part.owner: msp_id_of(part.owner, participants) for part in terms.crossing.parts}
+    ids = {part.owner: msp_id_of(part.owner, participants, members=members) for part in terms.crossing.parts}
     for owner, msp_id in ids.items():
         if msp_id not in spec["trainers"]:
             raise TaskFileError(f"{owner} provides columns, but is not among the trainers", code="FL-TASK-CROSSING")
@@ -151,15 +153,37 @@ def _has_organisation_lists(spec: Mapping[str, Any]) -> bool:
     return all(isinstance(names, list) and all(isinstance(name, str) for name in names) for names in named)
 
 
-def msp_id_of(name: str, participants: Sequence[Participant], field: str = "trainers") -> str:
+def member_ids(ledger: FLLedger) -> tuple[str, ...]:
+    """Return the MSP IDs of the consortium's members; empty if the ledger has no record of the consortium yet."""
+    try:
+        return tuple(ledger.consortium().organisations)
+    except LedgerRefused:  # The consortium has not been recorded yet.
+        return ()
+
+
+def msp_id_of(
+    name: str, participants: Sequence[Participant], field: str = "trainers", members: Sequence[str] = ()
+) -> str:
     """Return the MSP ID of a registered organisation, given that ID or its name.
 
+    Args:
+        name: A name or an MSP ID.
+        participants: The registered organisations.
+        field: The beginning of an error's message.
+        members: The MSP IDs of the consortium's members. Each means that member, even if it has not registered, and
+            another organisation has registered the ID as its name.
+
     Raises:
-        TaskFileError: No organisation has this name, or several have. The message begins with `field`.
+        TaskFileError: No organisation has this name, several have, or it is the ID of an unregistered member.
     """
     if any(participant.msp_id == name for participant in participants):
         return name
     called = [participant.msp_id for participant in participants if folded(participant.name) == folded(name)]
+    if called and name in members:
+        raise TaskFileError(
+            f"{field}: the member {name} has not registered, and {called[0]} has registered this MSP ID as its name",
+            remedy=f"Ask {name} to register. If you mean the other organisation, write {called[0]}.",
+        )
     if len(called) == 1:
         return called[0]
     registered = ", ".join(f"{participant.name} ({participant.msp_id})" for participant in participants) or "nobody"

@@ -267,12 +267,14 @@ def continue_task(
     from fabric_fl.tasks.continuation import next_task
     from fabric_fl.tasks.create import create_task
     from fabric_fl.tasks.masking_check import require_no_exposed_update
-    from fabric_fl.tasks.resolve import msp_id_of
+    from fabric_fl.tasks.resolve import member_ids, msp_id_of
 
     ledger = connection.ledger
     if without or including:
-        known = ledger.participants()
-        without, including = ([msp_id_of(who, known) for who in names] for names in (without, including))
+        known, members = ledger.participants(), member_ids(ledger)
+        without, including = (
+            [msp_id_of(who, known, members=members) for who in names] for names in (without, including)
+        )
     status = ledger.status(task)
     newest = CommittedModels(ledger, connection.reader, status.task).weights(status.head.j).path.read_bytes()
     draft = next_task(status.task, status.head, newest, name, without=without, including=including, plain=plain)

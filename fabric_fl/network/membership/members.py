@@ -251,16 +251,22 @@ class Members:
     def question(self, who: str) -> MembershipProposal:
         """Return the proposal to admit or dismiss an organisation, given its MSP ID, its name or the motion's ID.
 
-        If several proposals match, one that has not yet won a majority is preferred.
+        If several proposals match, an MSP ID wins over a name, and then one that has not yet won a majority.
 
         Raises:
             InvitationError: No proposal matches, or the matching motion's join request is invalid.
         """
         questions = self.questions(decided=True)
         about = [each for each in questions if each.motion and who in (each.subject, each.name, each.motion.request_id)]
+        if any(each.subject == who for each in about):
+            about = [each for each in about if each.subject == who]
+        else:
+            for question in self.unanswered():
+                if question.subject == who:
+                    return question
         if not about:
             for question in self.unanswered():
-                if who in (question.motion_id, question.name, question.subject):
+                if who in (question.motion_id, question.name):
                     return question
             for motion, reason in self._unreadable_motions():
                 if who in (motion.subject, motion.request_id):

@@ -62,6 +62,17 @@ def test_two_of_three_agree_and_the_network_knows_the_newcomer(
     assert clients["Org1MSP"].consortium().organisations == (*MSP_IDS, "StLukasMSP")
 
 
+@pytest.mark.parametrize("has_motion", [False, True])
+def test_an_msp_id_wins_over_another_newcomers_name(members: list[Members], has_motion: bool) -> None:
+    namesake = replace(answer(members[0].invite("other"), "other", "OtherMSP"), name="StLukasMSP")
+    members[0].agree(members[0].receive_request(namesake.text))
+    meant = members[0].receive_request(answer(members[0].invite("St. Lukas")).text)
+    if has_motion:
+        members[1].agree(members[1].question(members[0].agree(meant).request_id))
+
+    assert members[0].question("StLukasMSP").subject == "StLukasMSP"
+
+
 def test_invitation_can_be_used_only_once(members: list[Members]) -> None:
     invitation = members[0].invite("St. Lukas")
     members[0].agree(members[0].receive_request(answer(invitation).text))

@@ -329,6 +329,9 @@ def _require_distinct_names(names: Sequence[str]) -> None:
 
 def _register_organisations(members: Sequence[Participant], names: Sequence[str]) -> None:
     """Register each organisation's name on the ledger; raise NetworkError if it already has another name there."""
+    ids = [me.msp_id for me in members]
+    if taken := [name for name, own in zip(names, ids, strict=True) if name != own and name in ids]:
+        raise NetworkError(f"the name {taken[0]} is another organisation's MSP ID", remedy="Choose another name.")
     known = {member.msp_id: member.name for member in members[0].ledger.participants()}
     for me, name in zip(members, names, strict=True):
         if me.msp_id not in known:

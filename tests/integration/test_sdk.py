@@ -224,7 +224,7 @@ def test_tokens_are_paid_spent_on_compute_and_offered(network):
         north.transfer("East", 1.5)
 
 
-@pytest.mark.parametrize("names", ["North", [], ["North", "north"], ["North", ""], 3])
+@pytest.mark.parametrize("names", ["North", [], ["North", "north"], ["North", ""], 3, ["Org2MSP", "South"]])
 def test_a_network_needs_a_list_of_different_names(names):
     with pytest.raises(NetworkError):
         fl.local_network(names)

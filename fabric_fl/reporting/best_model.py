@@ -66,7 +66,15 @@ def diverges(board: ScoreBoard) -> bool:
     *before, newest = losses.values()
     if is_capped(newest):
         return newest > 0
-    return bool(before) and newest > _DIVERGENCE_FACTOR * (min(before) if min(before) > 0 else 1e-6)
+    return bool(before) and newest > loss_limit(min(before) or 1e-6, _DIVERGENCE_FACTOR)
+
+
+def loss_limit(loss: float, factor: int) -> float:
+    """Return the loss above which a later model is more than `factor` times worse than one with this loss.
+
+    A loss can be negative, as a negative log-likelihood can. It may then rise by as much as a positive one of its size.
+    """
+    return factor * loss if loss >= 0 else loss + (factor - 1) * abs(loss)
 
 
 def _losses(board: ScoreBoard) -> dict[int, float]:

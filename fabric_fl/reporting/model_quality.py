@@ -73,9 +73,8 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
     best = min(known, key=lambda number: (-known[number] if is_higher_better(judge) else known[number], number))
     terms, count = terms_of(data), examples_in(settled[last])
     value, guess = measured[best].get(metric_name, newest[metric_name]), baseline_metrics(loss, terms).get(metric_name)
-    sentence = (
-        _DIVERGED if is_capped(newest.get("loss", 0)) else _quality_sentence(metric_name, value, guess, terms, count)
-    )
+    has_diverged = is_capped(max(0, newest.get("loss", 0)))
+    sentence = _DIVERGED if has_diverged else _quality_sentence(metric_name, value, guess, terms, count)
     curve = curve_metric(newest, is_counted=count is not None)
     return Outcome(metric_name, curve, newest[metric_name], guess, best, last, count, sentence, value)
 
@@ -171,7 +170,7 @@ def _quality_sentence(
     if metric == "accuracy":
         return _accuracy_sentence(value, guess, terms, examples)
     target = terms.schema.column(terms.schema.target) if terms else None
-    if isinstance(target, Number) and terms is not None and metric in ("mae", "rmse", "loss"):
+    if isinstance(target, Number) and terms is not None and metric in ("mae", "rmse", "loss") and value >= 0:
         scale = float(terms.scaling[target.name][1])
         unit = f" {target.unit}" if target.unit else ""
         off = math.sqrt(value) if metric == "loss" else value

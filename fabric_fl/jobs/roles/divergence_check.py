@@ -15,6 +15,7 @@ from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning import DataError
 from fabric_fl.learning.trainer_checks import evaluate_and_validate
 from fabric_fl.ledger import LedgerRefused
+from fabric_fl.reporting.best_model import loss_limit
 from fl_chaincode.records import Round
 
 logger = logging.getLogger(__name__)
@@ -37,8 +38,8 @@ class DivergenceCheck:
     def has_diverged(self, round_: Round, base: BlobFile, model: BlobFile) -> bool:
         """Return whether a new model's held-out loss is more than `task.worst` times that of the previous model.
 
-        Return False if the task sets no such factor, or the organisation has no held-out records. If several rounds in
-        a row have diverged, this also asks the ledger to cancel the task.
+        For a negative loss, see `loss_limit`. Return False if the task sets no such factor, or the organisation has no
+        held-out records. If several rounds in a row have diverged, this also asks the ledger to cancel the task.
         """
         worst = self._context.task.worst
         if worst is None:
@@ -56,7 +57,7 @@ class DivergenceCheck:
                 for number, judged in self._judged.items()
                 if number > round_.number - _MAX_DIVERGED_ROUNDS
             }
-            self._judged[round_.number] = after > worst * before
+            self._judged[round_.number] = after > loss_limit(before, worst)
             if self._judged[round_.number]:
                 text = "%s does not attest round %d: its loss is %.6g, that of the model before %.6g"
                 logger.warning(text, self._context.msp_id, round_.number, after, before)

@@ -6,6 +6,8 @@ import pytest
 from organisations import ORGANISATIONS, TASK, Consortium
 
 from fabric_fl.cli.round import metric_text
+from fabric_fl.jobs.roles import divergence_check
+from fabric_fl.learning.trainer_checks import evaluate_and_validate
 from fabric_fl.ledger.status import ScoreBoard, ScoredRound
 from fabric_fl.reporting.best_model import diverges
 from fl_chaincode.records import ABORT, Settlement
@@ -39,6 +41,19 @@ def test_improving_model_is_attested_despite_the_divergence_check(consortium: Co
     assert not any(step == f"voted to {ABORT}" for _, step, _ in consortium.steps)
 
 
+@pytest.mark.parametrize(("fields", "ending"), [({}, ("finished", 2)), ({"server": OVERSHOOTING}, ("cancelled", 0))])
+def test_a_negative_loss_ends_the_task_only_if_it_rises(consortium, monkeypatch, fields, ending):
+    def lowered(*arguments):
+        """Return the first model's loss of about 0.7 as about -0.3, which may rise to 0.3."""
+        return {"loss": evaluate_and_validate(*arguments)["loss"] - 1}
+
+    monkeypatch.setattr(divergence_check, "evaluate_and_validate", lowered)
+    consortium.create_task(worst=2, rounds=2, patience_s=30, **fields)
+    consortium.run([consortium.participant(organisation) for organisation in ORGANISATIONS])
+    ledger = consortium.ledgers["Org1MSP"]
+    assert (ledger.status(TASK).state, ledger.latest_model(TASK).j) == ending
+
+
 @pytest.mark.parametrize(
     ("losses", "diverged"),
     [
@@ -49,6 +64,10 @@ def test_improving_model_is_attested_despite_the_divergence_check(consortium: Co
         ([700_000, 900_000, 250_000], False),
         ([10**12], True),
         ([0, 3], False),
+        ([-1_000_000, -2_000_000], False),
+        ([-2_000_000, 1_900_000], False),
+        ([-2_000_000, 2_100_000], True),
+        ([-(10**12)], False),
     ],
 )
 def test_a_task_diverges_whose_newest_loss_is_far_above_the_best(losses: list[int], diverged: bool) -> None:

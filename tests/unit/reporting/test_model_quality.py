@@ -63,6 +63,7 @@ def test_regression_error_is_stated_in_the_outcomes_unit():
     assert told({1: loss}, terms.to_text(), "mean_squared_error") == (
         "The common model is typically off by 500 g; always giving the average would be off by 1,000 g."
     )
+    assert told({1: {"loss": -250_000}}, terms.to_text(), "own") == "The common model's loss is -0.250."
 
 
 def test_quality_without_initial_counts_has_no_baseline():
@@ -75,6 +76,7 @@ def test_quality_without_initial_counts_has_no_baseline():
 
 def test_capped_loss_is_reported_as_diverged():
     assert "diverged" in told({1: {"loss": CAP}}, None)
+    assert "diverged" not in told({1: {"loss": -CAP}}, None)
 
 
 def test_more_records_carry_more_decimals():

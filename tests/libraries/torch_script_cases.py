@@ -15,13 +15,22 @@ import numpy as np
 import pytest
 import torch
 from torch import nn
-from torch.utils.data import DataLoader, Dataset, SubsetRandomSampler, TensorDataset, WeightedRandomSampler
+from torch.utils.data import (
+    DataLoader,
+    Dataset,
+    DistributedSampler,
+    SubsetRandomSampler,
+    TensorDataset,
+    WeightedRandomSampler,
+)
 from torch_network import LOSS, task_of
 
 import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning import DataError, ModelError, NumpyTrainer, TorchTrainer, TrainerError, describe_mlp
 from fabric_fl.learning.local_training import train_local_model
+from fabric_fl.learning.own_code.examples import count_examples
+from fabric_fl.learning.torch.data import TorchData
 from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
 from fabric_fl.tasks.arguments import draft_of
 
@@ -74,6 +83,28 @@ def test_samplers_decide_which_examples_are_trained_on():
         assert check(watched.read)
     with pytest.raises(DataError, match="sampler repeats examples"):
         update(DataLoader(watched, sampler=[0, 0, 1]))
+
+
+def test_a_distributed_sampler_selects_its_share_in_a_single_process():
+    watched = Watched()
+    loader = DataLoader(watched, sampler=DistributedSampler(watched, 3, 1, shuffle=False))
+    trainer = TorchTrainer(loader, model=line())
+    watched.read.clear()
+
+    assert trainer.train(TASK, LINE.initial, 1).num_examples == 16
+    assert sorted(watched.read) == list(range(1, 48, 3))
+
+
+def test_under_torchrun_a_distributed_sampler_must_divide_the_data_among_its_ranks(monkeypatch):
+    monkeypatch.setenv("MASTER_ADDR", "127.0.0.1")
+    monkeypatch.setenv("WORLD_SIZE", "2")
+    watched = Watched()
+    among_ranks, among_more = (DataLoader(watched, sampler=DistributedSampler(watched, n, 0)) for n in (2, 6))
+
+    assert len(TorchData(among_ranks)) == 48
+    assert count_examples(among_ranks) == 24  # Own code reads the loader as it is, in one process.
+    with pytest.raises(DataError, match="DistributedSampler divides the data among 6 processes, but torchrun has"):
+        TorchData(among_more)
 
 
 def test_weights_of_examples_and_classes_count_as_in_pytorch():

@@ -14,6 +14,7 @@ from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
+from fabric_fl.learning.torch.distributed import world_size
 from fabric_fl.learning.torch.runtime import pytorch
 from fabric_fl.learning.torch.sampling import loader_like, sampled_examples
 
@@ -53,7 +54,7 @@ class TorchData:
             self._collate, self._workers = data.collate_fn, max(workers, data.num_workers)
             self._reading = {"pin_memory": data.pin_memory, "worker_init_fn": data.worker_init_fn}
             if _is_map_style_dataset(data.dataset):
-                data, self._probabilities, self._draws, self.has_repeats = sampled_examples(data)
+                data, self._probabilities, self._draws, self.has_repeats = sampled_examples(data, world_size())
             else:
                 data = data.dataset
         if isinstance(data, Examples) or _are_arrays(data):

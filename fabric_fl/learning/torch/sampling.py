@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.torch.runtime import pytorch
 
 
@@ -29,17 +30,34 @@ class Sampled(NamedTuple):
     has_repeats: bool = False
 
 
-def sampled_examples(loader: Any) -> Sampled:
+def sampled_examples(loader: Any, ranks: int = 1) -> Sampled:
     """Return the subset of a `DataLoader`'s data that its sampler can draw, so that training can imitate the sampler.
 
     For a `WeightedRandomSampler`, or a `RandomSampler` that does not draw each example exactly once, the result also
     has each example's probability and the number of draws per epoch. A sampler of an unknown kind is run for one epoch,
     to find which examples it draws and whether it repeats any.
+
+    Args:
+        loader: The loader.
+        ranks: Number of processes that train one update together. If there are several, a `DistributedSampler` only
+            divides the data set among them. In a single process, it selects its share of the data set.
+
+    Raises:
+        DataError: A `DistributedSampler` divides the data set among another number of processes.
     """
     data, dataset = pytorch().utils.data, loader.dataset
     is_usual = loader.batch_sampler is None or type(loader.batch_sampler) is data.BatchSampler
     sampler = loader.batch_sampler.sampler if is_usual and loader.batch_sampler is not None else loader.sampler
-    if is_usual and isinstance(sampler, data.SequentialSampler | data.DistributedSampler):
+    if is_usual and isinstance(sampler, data.SequentialSampler):
+        return Sampled(dataset)
+    if is_usual and isinstance(sampler, data.DistributedSampler) and ranks > 1:
+        if sampler.num_replicas not in (1, ranks):
+            raise DataError(
+                f"the DistributedSampler divides the data among {sampler.num_replicas} processes, but torchrun has "
+                f"started {ranks}",
+                code="FL-DATA-TYPE",
+                remedy="Select your organisation's examples with a Subset, and let the sampler divide only those.",
+            )
         return Sampled(dataset)
     if is_usual and isinstance(sampler, data.RandomSampler):
         if not sampler.replacement and len(sampler) == len(dataset):

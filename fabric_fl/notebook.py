@@ -139,7 +139,7 @@ def history(ledger: FLLedger, task: str) -> pd.DataFrame:
 
 def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
     """Read a task's metrics from the ledger, plot one of them over the task's models, and return the axes."""
-    return plot_history(ledger.task(task), history_rows(ledger, task), metric)
+    return plot_history(ledger.tolerant().task(task), history_rows(ledger, task), metric)
 
 
 def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | None = None) -> Axes:

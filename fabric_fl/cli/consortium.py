@@ -46,7 +46,7 @@ def init(profile: Path, out: Output) -> None:
 @with_output
 def show(profile: Path, out: Output) -> None:
     """Show the members and their majority."""
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         record = session.ledger.consortium()
     rows = [(organisation,) for organisation in record.organisations]
     out.table((f"MEMBERS ({record.majority} are a majority)",), rows, record.to_json())
@@ -92,7 +92,7 @@ def retract(request_id: str, profile: Path, out: Output) -> None:
 @with_output
 def motions(profile: Path, out: Output) -> None:
     """List all motions."""
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         listed = session.ledger.motions()
     rows = [
         (

@@ -517,7 +517,7 @@ def sent(profile: Path, out: Output) -> None:
     from fabric_fl.ledger.display_names import named
     from fabric_fl.reporting.disclosure_log import by_history, disclosures, format_span
 
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         sent = disclosures(session.ledger, session.msp_id, by_history(session.ledger))
         names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
     lines = []

@@ -44,10 +44,8 @@ def list_(kind: str, where: tuple[str, ...], profile: Path, out: Output) -> None
         raise click.BadParameter(f"one of {', '.join(KINDS)}", param_hint="KIND")
     fields = _parse_field_filters(where)
     with open_session(profile) as session:
-        for record in session.ledger.records(KINDS[kind], fields):
-            out.line(
-                f"{record.key}  {_to_json_line(record.to_json())}", {"key": record.key, "record": record.to_json()}
-            )
+        for key, record in session.ledger.records_as_json(KINDS[kind], fields):
+            out.line(f"{key}  {_to_json_line(record)}", {"key": key, "record": record})
 
 
 @ledger.command()

@@ -124,7 +124,7 @@ def list_(seller: str | None, buyer: str | None, status: str | None, profile: Pa
     """List offers."""
     from fl_chaincode.records import Offer
 
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         seller, buyer = (name and session.msp_id_of(name) for name in (seller, buyer))
         given = {"seller": seller, "buyer": buyer, "status": status}
         offers = list(session.ledger.records(Offer, {name: value for name, value in given.items() if value}))

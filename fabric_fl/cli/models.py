@@ -44,7 +44,7 @@ models.add_command(calculator)
 @with_output
 def list_(task: str, profile: Path, out: Output) -> None:
     """List the committed models of TASK. Number 0 is the initial model."""
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         listed = session.ledger.models(session.ledger.task(task).id)
     rows = [(model.j, model.round, model.included, model.attested_by, model.digest[:16]) for model in listed]
     out.table(("NUMBER", "ROUND", "UPDATES OF", "ATTESTED BY", "DIGEST"), rows, [model.to_json() for model in listed])
@@ -56,7 +56,7 @@ def list_(task: str, profile: Path, out: Output) -> None:
 @with_output
 def latest(task: str, profile: Path, out: Output) -> None:
     """Show the newest committed model of TASK."""
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         model = session.ledger.latest_model(task)
     record = model.to_json()
     out.table(("FIELD", "VALUE"), [(label(name), value) for name, value in record.items() if name != "schema"], record)

@@ -92,7 +92,7 @@ def list_(buyer: str | None, provider: str | None, status: str | None, profile: 
     """List orders."""
     from fl_chaincode.records import Order
 
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         buyer, provider = (name and session.msp_id_of(name) for name in (buyer, provider))
         given = {"buyer": buyer, "provider": provider, "status": status}
         listed = list(session.ledger.records(Order, {name: value for name, value in given.items() if value}))

@@ -63,7 +63,7 @@ for _command in COMMANDS:
 @with_output
 def list_(profile: Path, out: Output) -> None:
     """List the registered participants."""
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         listed = session.ledger.participants()
     rows = [
         (participant.msp_id, participant.name, participant.status, participant.roles, participant.description)

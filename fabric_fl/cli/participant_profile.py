@@ -194,7 +194,7 @@ def _print_outcome(done: ActionResult[Record], out: Output) -> None:
 @with_output
 def declarations(participant: str | None, profile: Path, out: Output) -> None:
     """List the data that an organisation has declared."""
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         listed = session.ledger.declarations(session.msp_id_of(participant) if participant else session.msp_id)
     rows = [
         (

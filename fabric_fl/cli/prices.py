@@ -47,7 +47,7 @@ def show(provider: str | None, profile: Path, out: Output) -> None:
     """Show the price list of PROVIDER, or of all providers."""
     from fl_chaincode.records import PriceList
 
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         provider = provider and session.msp_id_of(provider)
         price_lists = [session.ledger.prices(provider)] if provider else list(session.ledger.records(PriceList))
     rows = [

@@ -35,7 +35,7 @@ def list_(task: str, profile: Path, out: Output) -> None:
     """List the rounds of TASK."""
     from fabric_fl.coordinator import progress
 
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         rounds, record = progress(session.ledger, task), session.ledger.task(task)
     out.table(_COLUMNS, map(_round_table_row, rounds), [with_decimals(round_.to_json()) for round_ in rounds])
     if out.is_json:

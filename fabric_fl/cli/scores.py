@@ -68,7 +68,7 @@ def scores(
     from fabric_fl.ledger.refusals import all_refusals
     from fabric_fl.reporting.score_findings import read_score_findings
 
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=shapley is None) as session:
         if shapley is not None and holdout is not None:
             show_values(session, task, shapley, holdout, out)
             return

@@ -220,10 +220,10 @@ def list_(profile: Path, out: Output) -> None:
     from fabric_fl.reporting.best_model import diverges
     from fabric_fl.tasks.taskgroup import Question, name_of
 
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         tasks = session.ledger.tasks()
         newer = [task for task in tasks if isinstance(task, NewerTask)]
-        statuses = [session.ledger.status(task.id) for task in tasks if task not in newer]
+        statuses = [session.ledger.status(task.id) for task in tasks]
         with_models = [status.task.id for status in statuses if status.head.j]
         diverging = {name for name in with_models if diverges(session.ledger.scores(name))}
         known = {status.task.id for status in statuses}
@@ -237,7 +237,7 @@ def list_(profile: Path, out: Output) -> None:
         elif name_of(record) == record.id:
             state = f"{status.state}, diverges" if record.id in diverging else status.state
             rows.append((record.id, state, f"{status.head.j}/{record.rounds}", record.sponsor, record.budget))
-    _print_notes(f"{task.id} is not listed: a newer version has created it. Upgrade fabric-fl." for task in newer)
+    _print_notes(f"A newer version has created {task.id}. To take part, upgrade fabric-fl." for task in newer)
     value = [
         {
             "task": status.task.to_json(),
@@ -365,7 +365,7 @@ def withdraw(task: str, reason: str, profile: Path, out: Output) -> None:
 @with_output
 def validators(task: str, profile: Path, out: Output) -> None:
     """Show the current validators of TASK, and their votes for new ones."""
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         present = session.ledger.electorate(task)
     votes = {vote.organisation: vote for vote in present.votes}
     rows = [

@@ -63,7 +63,7 @@ def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
     with open_session(profile) as session:
         me, ledger = session.msp_id, session.ledger
         steps = next_steps(ledger, me, runs=partial(is_job_running, private), quiet_s=partial(idle_seconds, ledger))
-        names = {participant.msp_id: participant.name for participant in ledger.participants()}
+        names = {participant.msp_id: participant.name for participant in ledger.tolerant().participants()}
     return (
         tuple(
             _complete_own_step(step, private, profile) if me in step.who else _complete_other_step(step)

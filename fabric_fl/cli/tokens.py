@@ -17,7 +17,7 @@ from fabric_fl.cli.support.session import open_session, with_profile
 @with_output
 def balances(profile: Path, out: Output) -> None:
     """Show each organisation's token balance, and the supply."""
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         held = {
             participant.msp_id: session.ledger.balance(participant.msp_id)
             for participant in session.ledger.participants()
@@ -43,7 +43,7 @@ def tokens() -> None:
 @with_output
 def balance(organisation: str | None, profile: Path, out: Output) -> None:
     """Show how many tokens ORGANISATION has; by default, yours."""
-    with open_session(profile) as session:
+    with open_session(profile, is_tolerant=True) as session:
         owner = session.msp_id_of(organisation) if organisation else session.msp_id
         if organisation:
             session.ledger.participant(owner)  # A misspelt name is an error, and not an empty account.

@@ -8,7 +8,7 @@ from pathlib import Path
 from fabric_fl.data.subject_ids import fingerprint
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fl_chaincode.records import RUNNING, Head
+from fl_chaincode.records import RUNNING
 
 
 def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
@@ -36,6 +36,6 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...
 def _is_task_running(ledger: FLLedger, task: str) -> bool:
     """Return whether the ledger shows the task as running; False if the ledger has no such task."""
     try:
-        return bool(Head.from_json(ledger.record(Head.key_of(task))).status == RUNNING)
+        return bool(ledger.tolerant().head(task).status == RUNNING)
     except LedgerRefused:  # a task of another ledger
         return False

@@ -102,7 +102,7 @@ class MemberCalls(ContractCalls):
 
     def motions(self) -> tuple[Motion, ...]:
         """Return all of the consortium's governance motions, with their votes."""
-        return self._list(Motion.from_json, "consortium:Motions")
+        return self._read_all(Motion, "consortium:Motions")
 
     def register(
         self, name: str, description: str = "", contact: str | None = None, *, admission: str | None = None
@@ -147,7 +147,7 @@ class MemberCalls(ContractCalls):
 
     def participants(self) -> tuple[Participant, ...]:
         """Return the profile and status of every registered organisation."""
-        return self._list(Participant.from_json, "participants:List")
+        return self._read_all(Participant, "participants:List")
 
     def declare(
         self, purpose: str, number: int, *, digest: str, num_examples: int, last_round: int | None = None
@@ -215,7 +215,7 @@ class MemberCalls(ContractCalls):
 
     def declarations(self, msp_id: str) -> tuple[Declaration, ...]:
         """Return all declarations that an organisation has made of its training data."""
-        return self._list(Declaration.from_json, "declarations:List", msp_id)
+        return self._read_all(Declaration, "declarations:List", msp_id)
 
 
 def _parse_budget(value: Mapping[str, Any]) -> Budget:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from typing import Any
 
+from fabric_fl.ledger.newer_fields import known_part
 from fabric_fl.ledger.transport import LedgerFormatError
 from fl_chaincode import canonical
-from fl_chaincode.codec import SCHEMA, Value
+from fl_chaincode.codec import SCHEMA
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
 from fl_chaincode.training.spec_parser import specification
@@ -77,17 +78,3 @@ def require_understood(task: Task, consequence: str) -> None:
             f"{consequence}, because a newer version has created {task.id}: {cause}",
             remedy="Upgrade fabric-fl, and run this again.",
         )
-
-
-def known_part(kind: type[Value], value: Mapping[str, Any], unknown: list[str], path: str = "") -> dict[str, Any]:
-    """Return a ledger record's JSON without the fields that the class `kind` does not define, even nested ones.
-
-    The names of the dropped fields are appended to the list `unknown`.
-    """
-    names = {"schema", *(field.name for field in fields(kind))}  # type: ignore[arg-type]
-    unknown += [path + name for name in value if name not in names]
-    return {
-        name: known_part(kind.NESTED[name], item, unknown, f"{name}.") if item and name in kind.NESTED else item
-        for name, item in value.items()
-        if name in names
-    }

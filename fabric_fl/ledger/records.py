@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Generic
 
 from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, R, decoded, parsed
+from fl_chaincode.codec import Record
 from fl_chaincode.records import Task
 from hlf.gateway.errors import EvaluateError
 
@@ -49,6 +50,10 @@ class RecordCalls(ContractCalls):
         """Return the JSON of the record under a key, such as round/t1/00000001."""
         return dict(decoded(self._evaluate("records:Read", key)))
 
+    def stored(self, kind: type[R], *key: str | int) -> R:
+        """Return the record of class `kind` as it is stored, such as `stored(Round, "t1", 1)`."""
+        return self._read(kind, "records:Read", kind.key_of(*key))
+
     def page(
         self,
         kind: type[R],
@@ -62,14 +67,19 @@ class RecordCalls(ContractCalls):
         Pass the returned page's `bookmark` to get the next page. Only a bookmark of None marks the last page: an
         earlier page can also hold fewer than `size` records.
         """
-        query = {"kind": kind.PREFIX, "size": size} | ({"where": dict(where)} if where else {})
-        query |= {"bookmark": bookmark} if bookmark is not None else {}
 
         def read(value: Any) -> RecordPage[R]:
-            records = tuple(kind.from_json(entry["record"]) for entry in value["records"])
+            records = tuple(self._from_json(kind, entry["record"]) for entry in value["records"])
             return RecordPage(records, value["bookmark"])
 
-        return parsed(read, self._evaluate("records:Page", query))
+        return parsed(read, self._page(kind, where, size, bookmark))
+
+    def _page(
+        self, kind: type[Record], where: Mapping[str, str | int] | None, size: int, bookmark: str | None
+    ) -> bytes:
+        """Query one page of records, and return the response's bytes."""
+        query = {"kind": kind.PREFIX, "size": size} | ({"where": dict(where)} if where else {})
+        return self._evaluate("records:Page", query | ({"bookmark": bookmark} if bookmark is not None else {}))
 
     def records(
         self, kind: type[R], where: Mapping[str, str | int] | None = None, *, page_size: int = PAGE
@@ -80,6 +90,18 @@ class RecordCalls(ContractCalls):
             page = self.page(kind, where, size=page_size, bookmark=bookmark)
             yield from page.records
             bookmark = page.bookmark
+            if bookmark is None:
+                return
+
+    def records_as_json(
+        self, kind: type[Record], where: Mapping[str, str | int] | None = None
+    ) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the key and the JSON of each record that `records` yields, with any fields of a newer contract."""
+        bookmark: str | None = None
+        while True:
+            page = decoded(self._page(kind, where, PAGE, bookmark))
+            yield from ((entry["key"], entry["record"]) for entry in page["records"])
+            bookmark = page["bookmark"]
             if bookmark is None:
                 return
 

@@ -43,7 +43,7 @@ class TokenCalls(ContractCalls):
 
     def entries(self, msp_id: str) -> tuple[Entry, ...]:
         """Return an organisation's unspent token entries, which payments use as their inputs."""
-        return self._list(Entry.from_json, "tokens:Entries", msp_id)
+        return self._read_all(Entry, "tokens:Entries", msp_id)
 
     def supply(self) -> int:
         """Return the total number of tokens that have been issued."""

@@ -11,10 +11,13 @@ import math
 import re
 import time
 from collections.abc import Callable, Mapping
+from copy import copy
+from functools import partial
 from numbers import Integral
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, Self, TypeVar
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.newer_fields import without_newer_fields
 from fl_chaincode import canonical
 from fl_chaincode.codec import Record
 from fl_chaincode.errors import HELP, FLError
@@ -22,6 +25,15 @@ from fl_chaincode.errors import parse as parse_refusal
 from hlf.gateway.errors import GatewayError
 from hlf.gateway.retry import DISAGREEMENT, DOUBTFUL_RETRY_S, Backoff, is_doubtful, is_transient
 
+
+class _Parsable(Protocol):
+    """A record, or a response of a query."""
+
+    @classmethod
+    def from_json(cls, value: Any, /) -> Self: ...
+
+
+P = TypeVar("P", bound=_Parsable)
 R = TypeVar("R", bound=Record)
 T = TypeVar("T")
 PATIENCE = 60.0  # seconds for which a call is tried again
@@ -82,14 +94,41 @@ class ContractCalls:
         self.has_answered = False
         self.outage_ended = -math.inf
         self._unanswered_since: float | None = None
+        self._is_tolerant = False
+        self._origin: ContractCalls | None = None  # A tolerant client calls through it, so that it notes all outages.
+
+    def tolerant(self) -> Self:
+        """Return a client for lists and histories, which omits the fields that a newer contract has added to records.
+
+        Its `task` and `status` return a task with such fields as a `NewerTask`. Do not train or audit with it, because
+        both need every field.
+        """
+        if self._is_tolerant:
+            return self
+        client = copy(self)
+        client._is_tolerant, client._origin = True, self
+        return client
+
+    def _from_json(self, kind: type[P], value: Any) -> P:
+        """Parse a record, or a response that holds records; a tolerant client omits their newer fields."""
+        try:
+            return kind.from_json(value)
+        except FLError:
+            if not self._is_tolerant:
+                raise
+            return kind.from_json(without_newer_fields(kind, value))
 
     def _write(self, kind: type[R], function: str, *args: Any) -> R:
         """Submit a contract call as a transaction, and parse its result as a record of class `kind`."""
         return parsed(kind.from_json, self._submit(function, *args))
 
-    def _read(self, kind: type[R], function: str, *args: Any) -> R:
-        """Query a contract function, and parse its result as a record of class `kind`."""
-        return parsed(kind.from_json, self._evaluate(function, *args))
+    def _read(self, kind: type[P], function: str, *args: Any) -> P:
+        """Query a contract function, and parse its result as a record or response of class `kind`."""
+        return parsed(partial(self._from_json, kind), self._evaluate(function, *args))
+
+    def _read_all(self, kind: type[P], function: str, *args: Any) -> tuple[P, ...]:
+        """Query a contract function that returns a JSON list of records or responses of class `kind`."""
+        return self._list(partial(self._from_json, kind), function, *args)
 
     def _list(self, read: Callable[[Any], T], function: str, *args: Any) -> tuple[T, ...]:
         """Query a contract function that returns a JSON list, and parse each item with `read`."""
@@ -97,11 +136,11 @@ class ContractCalls:
 
     def _evaluate(self, function: str, *args: Any) -> bytes:
         """Encode the arguments, query a contract function with retries, and return the response's bytes."""
-        return self._call_with_retry(self._contract.evaluate, function, *map(_encode_argument, args))
+        return (self._origin or self)._call_with_retry(self._contract.evaluate, function, *map(_encode_argument, args))
 
     def _submit(self, function: str, *args: Any) -> bytes:
         """Encode the arguments, submit a contract transaction with retries, and return the response's bytes."""
-        return self._call_with_retry(self._contract.submit, function, *map(_encode_argument, args))
+        return (self._origin or self)._call_with_retry(self._contract.submit, function, *map(_encode_argument, args))
 
     def _call_with_retry(self, call: Callable[..., bytes], function: str, *args: str) -> bytes:
         """Call the contract, retrying transient gateway errors with backoff. A rejection raises `LedgerRefused`."""

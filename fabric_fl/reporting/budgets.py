@@ -90,6 +90,7 @@ def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tup
         budget: The privacy budget.
         first: For each task ID, the time at which the task first spent some of this privacy budget, in ms since 1970.
     """
+    ledger = ledger.tolerant()
     charges = [
         (task, charge.j)
         for charge in ledger.records(Charge, {"participant": budget.participant})

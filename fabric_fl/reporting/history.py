@@ -126,6 +126,7 @@ def history_rows(ledger: FLLedger, task: str) -> list[dict[str, Any]]:
     Raises:
         LedgerRefused: There is no such task.
     """
+    ledger = ledger.tolerant()
     scored_rounds = ledger.scores(task).rounds
     measured = read_round_metrics(ledger, task, (scored.settlement for scored in scored_rounds if scored.settlement))
     return rows_of(ledger, scored_rounds, stored_models(ledger, task), measured)
@@ -137,8 +138,8 @@ def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
     Raises:
         LedgerRefused: There is no such task or model.
     """
-    # After a revocation, `ledger.model` would also read all earlier models.
-    model = Model.from_json(ledger.record(Model.key_of(task, number)))
+    ledger = ledger.tolerant()
+    model = ledger.stored(Model, task, number)  # After a revocation, `ledger.model` would read all earlier models, too.
     settlement = ledger.find_settlement(task, model.round)
     scored = ScoredRound(model.round, number, ledger.round(task, model.round).included, settlement)
     openings = ledger.records(Opening, {"task": task, "round": model.round})

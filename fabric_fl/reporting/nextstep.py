@@ -104,6 +104,7 @@ def next_steps(
         quiet_s: Function that returns the seconds since a task last made progress, or None if that is unknown. An
             organisation counts as overdue only once this exceeds the task's timeout, `patience_s`.
     """
+    as_job, ledger = ledger, ledger.tolerant()
     participants = {participant.msp_id: participant for participant in ledger.participants()}
     left = who_left(ledger)
     if msp_id in left:
@@ -116,7 +117,7 @@ def next_steps(
     declines: set[tuple[str, str]] = set()
     for task in dict.fromkeys((*due, *running)):
         try:
-            status = ledger.status(task)
+            status = as_job.status(task)
         except LedgerFormatError:
             why = f"A newer version has created {task}, so this one cannot show its steps or take part."
             steps.append(Step("upgrade fabric-fl", (msp_id,), why, "", task, must=task in due))

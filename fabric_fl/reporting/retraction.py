@@ -49,7 +49,7 @@ class Validities:
     """Looks up whether tasks' results were withdrawn or replaced, listing the ledger's tasks only once."""
 
     def __init__(self, ledger: FLLedger) -> None:
-        self._ledger = ledger
+        self._ledger = ledger.tolerant()
 
     def of(self, question: Question) -> Validity:
         """Return whether a task's result was withdrawn or replaced, and which earlier task it corrects.
@@ -91,5 +91,5 @@ def warnings_about(ledger: FLLedger, task: str, number: int | None = None) -> tu
 
     The model is the newest unless `number` is given.
     """
-    notice = Validities(ledger).of(Question.of(ledger, task)).notice
+    notice = Validities(ledger).of(Question.of(ledger.tolerant(), task)).notice
     return tuple(filter(None, (notice, *(data.sentence for data in revoked_data(ledger, task, number)))))

@@ -62,6 +62,7 @@ def revoked_data(ledger: FLLedger, task: str, j: int | None = None) -> tuple[Rev
         task: The model's task.
         j: The model's number; the newest one unless given.
     """
+    ledger = ledger.tolerant()
     if not any(declaration.revoked for declaration in ledger.records(Declaration)):
         return ()  # The usual case, which needs no search for earlier models.
     return tuple(_revoked_in_lineage(ledger, task, j, set()))

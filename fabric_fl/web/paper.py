@@ -207,7 +207,7 @@ class _AnalysisLookup:
 
     def head(self, task: Task) -> Head:
         """Return a task's `Head`: the ledger record with its status, and the number and digest of its newest model."""
-        return Head.from_json(self._ledger.record(Head.key_of(task.id)))
+        return self._ledger.head(task.id)
 
     def companions(self, task: Task) -> Iterator[tuple[Task, int]]:
         """Return the other analyses whose tables belong in a task's manuscript, such as baseline characteristics.

@@ -100,8 +100,10 @@ class _ConnectedSession(Session):
 
 
 @contextmanager
-def open_session(profile: Path) -> Iterator[Session]:
+def open_session(profile: Path, *, is_tolerant: bool = False) -> Iterator[Session]:
     """Connect to the ledger as the organisation in the folder `profile`, and yield a `Session`.
+
+    A command that only lists records passes `is_tolerant`, and gets them without a newer contract's fields.
 
     Raises:
         ProfileError: A file or a setting that the connection needs is missing from the folder.
@@ -115,7 +117,7 @@ def open_session(profile: Path) -> Iterator[Session]:
     with connect(loaded) as gateway:
         network = gateway.network(settings.channel)
         ledger = FLLedger.on(network, settings.chaincode, patience=_PATIENCE_SECONDS)
-        yield _ConnectedSession(network, ledger, loaded)
+        yield _ConnectedSession(network, ledger.tolerant() if is_tolerant else ledger, loaded)
     if (context := click.get_current_context(silent=True)) is not None:
         context.find_root().meta[QUERIED_PROFILE] = profile
 

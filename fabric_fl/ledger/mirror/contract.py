@@ -150,11 +150,13 @@ class _SnapshotLedger(FLLedger):
 def mirrored_ledger(mirror: Mirror | Snapshot, caller: Caller | None = None) -> FLLedger:
     """Return a read-only ledger client that answers from the local SQLite copy instead of a peer.
 
+    The client is `tolerant` of fields that a newer contract has added.
+
     Args:
         mirror: The local copy of the ledger, or a snapshot of it.
         caller: The caller's identity; needed only for queries that depend on it, such as `status` and `todo`.
     """
     caller = caller or Caller("")
     if isinstance(mirror, Snapshot):
-        return _SnapshotLedger(mirror, caller)
-    return FLLedger(MirrorContract(mirror, caller), patience=0)
+        return _SnapshotLedger(mirror, caller).tolerant()
+    return FLLedger(MirrorContract(mirror, caller), patience=0).tolerant()

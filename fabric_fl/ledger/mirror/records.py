@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, TypeVar, cast
 
-from fabric_fl.ledger.newer_tasks import known_part
+from fabric_fl.ledger.newer_fields import known_part
 from fl_chaincode.codec import SCHEMA, Record
 from fl_chaincode.errors import FLError
 

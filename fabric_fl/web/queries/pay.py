@@ -243,5 +243,5 @@ def _totals_by_organisation(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
 
 def _paid_round(task: Task, settlement: dict[str, Any], included: tuple[str, ...]) -> PaidRound:
     """Build a `PaidRound`, with each organisation's score and payment, from the ledger record of a round's payout."""
-    record = Settlement.from_json(settlement)
+    record = typed(Settlement, settlement)
     return PaidRound(record.round, scores_of_round(task, record), settlement, split_round(task, record, included))

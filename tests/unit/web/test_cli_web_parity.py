@@ -77,7 +77,7 @@ def views_of(tmp_path, monkeypatch):
                 copy.write_bytes(file.read_bytes())
         session = Session(ME, None, consortium.ledgers[ME], store, BlobReader(store, {}))
         for module in (paper, report, results, scores, task):
-            monkeypatch.setattr(module, "open_session", lambda _: contextlib.nullcontext(session))
+            monkeypatch.setattr(module, "open_session", lambda *_, **__: contextlib.nullcontext(session))
         monkeypatch.setattr(ConnectionProfile, "load", lambda _: profile)
         organisation = Organization.create("org1", ME, client_attributes=ATTRIBUTES)
         return Views(stack.enter_context(ServedPages(consortium.chain._chain, tmp_path, organisation)), tmp_path)

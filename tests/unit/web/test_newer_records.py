@@ -11,9 +11,10 @@ from mirrored import RecordedLedger, copy
 from specifications import specification
 
 from fabric_fl.ledger.mirror.contract import mirrored_ledger
+from fabric_fl.reporting.history import history_row
 from fabric_fl.web import queries
 from fabric_fl.web.task_form import dry_run
-from fl_chaincode.records import Settlement, Task
+from fl_chaincode.records import Task
 
 NEW = "later"
 
@@ -43,13 +44,11 @@ def ledger():
     return scenario.ledger
 
 
-def newer(mirror, *left_out):
-    """Return a copy after every record in it, but for those of some kinds, has got a field more."""
+def newer(mirror):
+    """Return a copy after every record in it has got a field more."""
     with contextlib.closing(sqlite3.connect(mirror.path)) as connection, connection:
         for key, value in connection.execute("SELECT key, value FROM record").fetchall():
             record = json.loads(value)
-            if key.startswith(tuple(f"{kind.PREFIX}/" for kind in left_out)):
-                continue
             for part in (record, *(record[name] for name in Task.NESTED if isinstance(record.get(name), dict))):
                 part[NEW] = ["new"]
             connection.execute("UPDATE record SET value = ? WHERE key = ?", (json.dumps(record).encode(), key))
@@ -80,6 +79,7 @@ def answers(reading):
         "outcome": queries.task_outcome(reading, task),
         "to use": queries.number_to_use(reading, task),
         "settlements": [mirrored_ledger(reading).find_settlement(TASK, number) for number in (1, 2)],
+        "history": history_row(mirrored_ledger(reading), TASK, 1),
     }
 
 
@@ -97,7 +97,7 @@ def test_records_with_a_field_that_is_not_known_yet_are_shown_as_others_are(ledg
 
 
 def test_rounds_and_payments_are_shown_despite_unknown_record_fields(ledger, tmp_path):
-    usual, later = copy(ledger, tmp_path / "usual"), newer(copy(ledger, tmp_path / "later"), Settlement)
+    usual, later = copy(ledger, tmp_path / "usual"), newer(copy(ledger, tmp_path / "later"))
 
     with usual.reading() as before, later.reading() as after:
         for number in (1, 2, 3):

@@ -30,7 +30,7 @@ from fabric_fl.ledger.populations import population_in
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.weights import unequal_weights_warning
 from fl_chaincode.canonical import decode
-from fl_chaincode.records import OPEN, RUNNING, Head, Masking, Round, Task
+from fl_chaincode.records import OPEN, RUNNING, Masking, Round, Task
 
 if TYPE_CHECKING:
     from fabric_fl.jobs.scaffold import Scaffold
@@ -450,7 +450,7 @@ def forget_ended_keys(ledger: FLLedger, private: Path) -> None:
     """
     for task in tasks_with_keys(private):
         try:
-            head = Head.from_json(ledger.record(Head.key_of(task)))
+            head = ledger.tolerant().head(task)
         except LedgerRefused:  # a task of another ledger, or one that a restored ledger has forgotten
             continue
         if head.status != RUNNING:

@@ -25,7 +25,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: participant
-          image: fabric-fl:0.3.0
+          image: fabric-fl:0.4.0
           # a StatefulSet starts again whatever ends, so the pod of a task that has ended stays until the next one
           command: ["/bin/sh", "-c", 'fabric-fl participant run --wait "$@" && exec sleep infinity', "participant"]
           args: ["cancer", "--data", "/data/patients.csv"]

@@ -2,5 +2,5 @@ apiVersion: v2
 name: fabric-fl
 description: An organisation takes part in a federated learning task on an existing channel of Hyperledger Fabric.
 type: application
-version: 0.3.0
-appVersion: 0.3.0
+version: 0.4.0
+appVersion: 0.4.0

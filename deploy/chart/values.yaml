@@ -1,5 +1,5 @@
 # The image that deploy/Dockerfile makes, in your own registry.
-image: fabric-fl:0.3.0
+image: fabric-fl:0.4.0
 # The Secret with the organisation's files; also the beginning of all names.
 organisation: org1
 # What `fabric-fl participant run` is told: the task, the data, how to read them.

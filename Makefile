@@ -6,13 +6,17 @@ BIN := $(VENV)/bin
 SINCE ?= main
 SEED ?= $(shell date +%s)
 STAMP := $(VENV)/.synced
+# PyTorch, Keras 3, Opacus and Flower, from tests/libraries/uv.lock.
+LIBRARIES := .venv-libraries
 # Files of tests on all cores, each whole in one process, because its tests share what was started for the first of them.
 SIDE_BY_SIDE := @tests/side_by_side
 # Demos and tests start many processes of this checkout, which would compile it each time if they kept no bytecode.
 KEEP_BYTECODE := env -u PYTHONDONTWRITEBYTECODE
+# The libraries warn of their own affairs, so warnings are no errors in their tests.
+LIBRARY_TESTS := $(KEEP_BYTECODE) TFF_PYTHON=$(abspath $(BIN))/python $(LIBRARIES)/bin/python -m pytest tests/libraries -o 'python_files=*_cases.py' -W default
 
 .DEFAULT_GOAL := help
-.PHONY: help python demo demo-plain demo-masked check check-changed test test-rest test-all test-durations test-fabric chaos soak bench bench-scores docs lint network-up network-down network-status clean quick-tests tff-platform
+.PHONY: help python demo demo-plain demo-masked check check-changed test test-rest test-libraries test-all test-durations test-fabric chaos soak bench bench-scores docs lint lint-libraries network-up network-down network-status clean quick-tests tff-platform
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
@@ -43,6 +47,9 @@ test: $(STAMP) ## lint, types and the quick tests, in five minutes; reports what
 test-rest: $(STAMP) ## the slow tests, which `make test` leaves out: TensorFlow, packages, killed processes
 	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file -p parts --part=rest
 
+test-libraries: lint-libraries ## the tests with PyTorch, Keras 3, Opacus and Flower, in an environment of 7 GB
+	@$(LIBRARY_TESTS) $(SIDE_BY_SIDE) -p file_by_file -p library_counts
+
 test-all: test ## `make test`, and then the rest
 	@$(MAKE) --no-print-directory test-rest
 
@@ -55,8 +62,9 @@ test-fabric: $(STAMP) ## the tests on Hyperledger Fabric, recorded in docs/compa
 chaos: $(STAMP) ## kill each process of a Fabric network in turn during a task; writes the table in bench/README.md
 	@$(KEEP_BYTECODE) $(BIN)/python tests/chaos.py
 
-soak: $(STAMP) ## the property and load tests at full size (slow); SEED=… repeats a run of bench/soak.json
+soak: $(LIBRARIES)/.synced ## the property and load tests at full size (slow); SEED=… repeats a run of bench/soak.json
 	@exec $(KEEP_BYTECODE) SOAK=1 $(BIN)/python -m pytest $(SIDE_BY_SIDE) -m soak -p soak_report --hypothesis-seed=$(SEED) --timeout=7200
+	@exec env SOAK=1 $(LIBRARY_TESTS) -m soak --timeout=7200
 
 bench: $(STAMP) ## measure speed and memory into bench/results.json
 	@$(KEEP_BYTECODE) $(BIN)/python -m bench
@@ -73,6 +81,9 @@ lint: $(STAMP) ## ruff and mypy
 	@$(BIN)/ruff format --check --quiet .
 	@$(BIN)/mypy
 
+lint-libraries: $(LIBRARIES)/.synced ## mypy with the types of PyTorch
+	@$(LIBRARIES)/bin/mypy --cache-dir .mypy_cache/libraries fabric_fl
+
 network-up: $(STAMP) ## start the network of network/consortium.yaml (ENGINE=fabric downloads Fabric if needed; ENGINE=devnet; FABRIC_RUNTIME=docker)
 	@test "$$ENGINE" != fabric || $(BIN)/fabric-fl network install --if-missing
 	@$(BIN)/fabric-fl network up
@@ -85,14 +96,20 @@ network-status: $(STAMP) ## show the network's processes, and whether they endor
 
 clean: ## stop the network and delete .venv, caches and outputs; the network's state stays in .network
 	@if [ -x $(BIN)/fabric-fl ]; then $(BIN)/fabric-fl network down; fi
-	@rm -rf .venv .venv313 build dist demo/out demo/report.json demo/*.png .mypy_cache .pytest_cache .ruff_cache .hypothesis
+	@rm -rf .venv .venv313 $(LIBRARIES) build dist demo/out demo/report.json demo/*.png .mypy_cache .pytest_cache .ruff_cache .hypothesis
 	@find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 $(STAMP): pyproject.toml chaincode/pyproject.toml device/pyproject.toml uv.lock
 	@test -e $@ || echo "Installing what fabric-fl needs into $(VENV): up to 3 GB, a few minutes the first time." >&2
 	@test -x $(BIN)/python || { python=$$($(MAKE) --no-print-directory --silent python) && "$$python" -m venv $(VENV); }
 	@test -x $(BIN)/uv || $(BIN)/python -m pip install --quiet uv
-	@VIRTUAL_ENV=$(abspath $(VENV)) UV_PROJECT_ENVIRONMENT=$(abspath $(VENV)) $(BIN)/uv sync --python $(BIN)/python $$(test -t 2 || echo --quiet) --frozen --all-packages --all-extras --no-extra torch --compile-bytecode
+	@VIRTUAL_ENV=$(abspath $(VENV)) UV_PROJECT_ENVIRONMENT=$(abspath $(VENV)) $(BIN)/uv sync --python $(BIN)/python $$(test -t 2 || echo --quiet) --frozen --all-packages --all-extras --no-extra opacus --no-extra torch --compile-bytecode
+	@touch $@
+
+$(LIBRARIES)/.synced: $(STAMP) tests/libraries/pyproject.toml tests/libraries/uv.lock
+	@test -e $@ || echo "Installing PyTorch, Keras 3, Opacus and Flower into $(LIBRARIES): 7 GB, a few minutes the first time." >&2
+	@python=$$($(MAKE) --no-print-directory --silent python PYTHON=python3.13 2>/dev/null || echo $(abspath $(BIN))/python) && \
+	  VIRTUAL_ENV=$(abspath $(LIBRARIES)) UV_PROJECT_ENVIRONMENT=$(abspath $(LIBRARIES)) $(BIN)/uv sync --project tests/libraries --python "$$python" $$(test -t 2 || echo --quiet) --frozen
 	@touch $@
 
 quick-tests: $(STAMP)

@@ -1,8 +1,10 @@
-"""Keras 3 in tasks. `tests/integration/test_libraries.py` runs this file where Keras 3 is installed."""
+"""Keras 3 in tasks."""
 
 import dataclasses
 import json
 import os
+import platform
+import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -27,8 +29,19 @@ from fabric_fl.learning.models.export import save_keras
 from fl_chaincode.records import PrivacySpec
 
 LOSS = "sparse_categorical_crossentropy_from_logits"
-BY_TFF = Path(os.environ["BY_TFF"])
-"""What `test_libraries.py` has trained with TensorFlow Federated."""
+TESTS = Path(__file__).parents[1]
+
+
+@pytest.fixture(scope="module")
+def by_tff(tmp_path_factory):
+    """A folder with the results of TensorFlow Federated, which cannot be installed beside Keras 3."""
+    if platform.machine() != "x86_64":
+        pytest.skip("TensorFlow Federated needs Python 3.11 on Linux x86-64")
+    folder = tmp_path_factory.mktemp("tff")
+    python = os.environ.get("TFF_PYTHON", TESTS.parent / ".venv/bin/python")
+    variables = os.environ | {"PYTHONPATH": str(TESTS / "support")}
+    subprocess.run([python, TESTS / "libraries/keras_2_results.py", folder], env=variables, check=True)
+    return folder
 
 
 def task_of(architecture, optimizer="sgd", loss=LOSS):
@@ -51,15 +64,15 @@ def network():
     return keras.Model(images, keras.layers.Dense(3)(read))
 
 
-def test_a_keras_3_update_equals_that_of_tensorflow_federated():
-    facts = json.loads((BY_TFF / "facts.json").read_text())
-    model = decode_model((BY_TFF / "initial.safetensors").read_bytes())
+def test_a_keras_3_update_equals_that_of_tensorflow_federated(by_tff):
+    facts = json.loads((by_tff / "facts.json").read_text())
+    model = decode_model((by_tff / "initial.safetensors").read_bytes())
     x, y = examples()
     trainer = KerasTrainer((x[:20], y[:20]), holdout=(x[20:], y[20:]))
     task = task_of(facts["architecture"], loss=facts["task_loss"])
     trainer.check(task, model)
     update = trainer.train(task, model, 7).delta.flat()
-    expected = np.load(BY_TFF / "update.npy")
+    expected = np.load(by_tff / "update.npy")
     assert np.abs(expected).max() > 1e-3
     np.testing.assert_allclose(update, expected, atol=1e-6)
     assert trainer.evaluate(task, model)["loss"] == pytest.approx(facts["loss"], abs=1e-5)
@@ -123,15 +136,15 @@ def test_dp_sgd_matches_numpy_trainer_and_draws_fresh_noise():
         "model inside",
     ],
 )
-def test_a_keras_2_task_gives_the_same_predictions_in_keras_3(name):
-    built, architecture = task_of_keras_2(name)
-    np.testing.assert_allclose(built(WORDS), np.load(BY_TFF / name / "answers.npy"), atol=1e-5)
+def test_a_keras_2_task_gives_the_same_predictions_in_keras_3(name, by_tff):
+    built, architecture = task_of_keras_2(by_tff / name)
+    np.testing.assert_allclose(built(WORDS), np.load(by_tff / name / "answers.npy"), atol=1e-5)
     require_same_outputs(architecture, built)
 
 
-def test_check_rejects_a_model_that_keras_3_computes_differently():
-    _, architecture = task_of_keras_2(UNLIKE)
-    initial = decode_model((BY_TFF / UNLIKE / "initial.safetensors").read_bytes())
+def test_check_rejects_a_model_that_keras_3_computes_differently(by_tff):
+    _, architecture = task_of_keras_2(by_tff / UNLIKE)
+    initial = decode_model((by_tff / UNLIKE / "initial.safetensors").read_bytes())
     trainer = KerasTrainer((WORDS, np.zeros((3, 2), np.float32)))
     with pytest.raises(
         ModelError, match=r"Keras 3\S* computes the task's model differently than Keras 2\.14"
@@ -143,9 +156,9 @@ def test_check_rejects_a_model_that_keras_3_computes_differently():
 
 
 @pytest.mark.parametrize("name", ["mask", "frozen normalisation"])
-def test_an_export_of_keras_2_opens(name):
-    opened = keras.models.load_model(BY_TFF / name / "export.keras")
-    np.testing.assert_allclose(opened(WORDS), np.load(BY_TFF / name / "answers.npy"), atol=1e-5)
+def test_an_export_of_keras_2_opens(name, by_tff):
+    opened = keras.models.load_model(by_tff / name / "export.keras")
+    np.testing.assert_allclose(opened(WORDS), np.load(by_tff / name / "answers.npy"), atol=1e-5)
 
 
 def test_an_export_with_attention_opens_in_the_library_that_wrote_it(tmp_path):
@@ -166,11 +179,9 @@ def test_describing_a_model_warns_of_layers_that_differ_in_keras_2(caplog):
     np.testing.assert_allclose(built(np.array([[1, -1, 5, 0]])), [[0.7, 0.3, 1]], atol=1e-6)  # x/5 + 1/2, cut
 
 
-def task_of_keras_2(name):
-    architecture = (BY_TFF / name / "architecture.json").read_text()
-    return build_keras_3_model(
-        architecture, decode_model((BY_TFF / name / "initial.safetensors").read_bytes())
-    ), architecture
+def task_of_keras_2(folder):
+    architecture = (folder / "architecture.json").read_text()
+    return build_keras_3_model(architecture, decode_model((folder / "initial.safetensors").read_bytes())), architecture
 
 
 @pytest.mark.parametrize("algorithm", ["fedprox", "scaffold"])

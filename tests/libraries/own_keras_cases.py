@@ -1,4 +1,4 @@
-"""Own code with Keras 3. `tests/integration/test_libraries.py` runs this where Keras 3 is installed."""
+"""Own code with Keras 3."""
 
 import pytest
 from own_keras import OwnKerasChecks

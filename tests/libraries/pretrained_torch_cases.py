@@ -1,6 +1,6 @@
 """Adapters on DINOv2 in a masked task: three hospitals with the factory in a module of their own.
 
-`make soak` runs it where PyTorch is in uv's cache and the model hub answers.
+`make soak` runs it if the model hub answers.
 """
 
 import sys
@@ -10,12 +10,15 @@ import pytest
 import torch
 from organisations import ORGANISATIONS, Consortium
 from sklearn.datasets import load_digits
+from soaking import SOAKING
 
 from fabric_fl import Participant
 from fabric_fl.aggregation import decode_model
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import ModelError, TorchTrainer, TrainingTask
 from fabric_fl.learning.import_allowlist import allowing
+
+pytestmark = [pytest.mark.soak, pytest.mark.skipif(not SOAKING, reason="`make soak` trains large models")]
 
 PACKAGE = '''
 """What our hospitals train."""

@@ -1,7 +1,6 @@
-"""A masked task with PyTorch on devnet, on a Python that TensorFlow Federated does not run on."""
+"""A masked task with PyTorch on devnet, in an environment without TensorFlow."""
 
 import importlib.util
-import sys
 import threading
 
 import numpy as np
@@ -27,7 +26,6 @@ def examples(seed):
 
 
 def test_three_organisations_train_without_tensorflow(tmp_path):
-    assert sys.version_info >= (3, 13)
     assert importlib.util.find_spec("tensorflow") is None
     described = describe_torch_model(network(), "sparse_categorical_crossentropy_from_logits", (4,))
     file = write(described.initial, tmp_path / "initial.safetensors")

@@ -17,7 +17,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, decode_model, encode
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
@@ -46,11 +46,11 @@ class RankGroup:
     """
 
     def __init__(self) -> None:
-        distributed = pytorch().distributed
+        distributed = torch.distributed
         if not distributed.is_initialized():
             distributed.init_process_group("gloo")
         self.rank, self.size = rank(), world_size()
-        self._group = distributed.new_group(backend="gloo", timeout=_BETWEEN_ROUNDS)
+        self._group: Any = distributed.new_group(backend="gloo", timeout=_BETWEEN_ROUNDS)
 
     def ask(self, task: TrainingTask, model: ModelBlob, seed: int) -> None:
         """Broadcast a round's task, model and seed from rank 0, so that the other processes train with it."""
@@ -74,7 +74,6 @@ class RankGroup:
 
     def add_gradients(self, parameters: Iterable[Any]) -> None:
         """Replace each rank's gradients by the sum of all. A rank without examples in a step adds zeros."""
-        torch = pytorch()
         for parameter in parameters:
             if parameter.grad is None:
                 parameter.grad = torch.zeros_like(parameter)
@@ -82,7 +81,6 @@ class RankGroup:
 
     def _broadcast(self, content: bytes = b"") -> bytes:
         """Return the bytes that rank 0 gives, on every rank."""
-        torch = pytorch()
         length = torch.tensor([len(content)])
         torch.distributed.broadcast(length, 0, self._group)
         if not int(length):
@@ -102,11 +100,13 @@ def rank_group_for(name: str) -> RankGroup | None:
 
 def _have_all_ranks_arrived(name: str) -> bool:
     """Wait up to a minute at the barrier `name` for all `torchrun` processes, and return whether they all arrived."""
-    distributed = pytorch().distributed
+    distributed = torch.distributed
     if distributed.is_initialized():
         store = distributed.distributed_c10d._get_default_store()
     else:
-        store, _, _ = next(distributed.rendezvous("env://", timeout=_RENDEZVOUS_TIMEOUT))
+        from torch.distributed.rendezvous import rendezvous
+
+        store, _, _ = next(rendezvous("env://", timeout=_RENDEZVOUS_TIMEOUT))
     _meetings[name] += 1
     key = f"fabric-fl/{os.environ.get('TORCHELASTIC_RESTART_COUNT', '0')}/{name}/{_meetings[name]}"
     store.set(f"{key}/{rank()}", "here")

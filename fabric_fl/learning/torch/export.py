@@ -13,7 +13,7 @@ from fabric_fl.aggregation import ModelBlob, StateBlob
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.torch.model import module_of, outputs_of
 from fabric_fl.learning.torch.module_spec import Recipe
-from fabric_fl.learning.torch.runtime import pytorch, require_package
+from fabric_fl.learning.torch.runtime import require_package, torch
 from fl_chaincode.records import Task
 
 
@@ -44,7 +44,6 @@ def save_onnx(place: Path, task: Task, _number: int, model: ModelBlob, _state: S
         LearningUnavailableError: A package is not installed.
     """
     require_package("onnxscript", "ONNX", "onnx", "onnxscript")
-    torch = pytorch()
     architecture = task.model.architecture
     net, probe = _returning_logits(module_of(architecture, model)), Recipe.from_text(architecture).probe
     try:
@@ -70,7 +69,7 @@ def save_onnx(place: Path, task: Task, _number: int, model: ModelBlob, _state: S
 def _returning_logits(net: Any) -> Any:
     """Wrap a module so that it returns only the logits tensor, whatever object it returns itself."""
 
-    class Answering(pytorch().nn.Module):  # type: ignore[misc]
+    class Answering(torch.nn.Module):  # type: ignore[misc, unused-ignore]  # Without PyTorch, the base is Any.
         def __init__(self) -> None:
             super().__init__()
             self.net = net

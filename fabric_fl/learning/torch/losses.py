@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class Loss:
             return outputs.sum() * 0
         if weights is None:
             return self.mean(outputs, targets)
-        each = pytorch().func.vmap(self.mean)(outputs[:, None], targets[:, None])
+        each = torch.func.vmap(self.mean)(outputs[:, None], targets[:, None])
         return (each.nan_to_num(0.0, float("inf")) * weights).mean()  # NaN for an example without any label
 
 
@@ -53,7 +53,7 @@ def _in_output_shape(outputs: Any, labels: Any) -> Any:
 def _labels_as_class_indices(outputs: Any, labels: Any) -> Any:
     """Validate labels, and return them as integer class indices, `[n, …]` for outputs `[n, classes, …]`."""
     expected = (outputs.shape[0], *outputs.shape[2:])
-    if labels.numel() != pytorch().Size(expected).numel():
+    if labels.numel() != torch.Size(expected).numel():
         message = f"the model chooses classes in the shape {list(expected)}, and labels have {list(labels.shape)}"
         raise DataError(message, code="FL-DATA-SHAPE")
     numbers = labels.reshape(expected).long()
@@ -80,14 +80,14 @@ def _functional(name: str) -> Callable[[Any, Any], Any]:
     """Return a loss function that calls `torch.nn.functional.<name>`, importing PyTorch only when it is called."""
 
     def mean(outputs: Any, targets: Any) -> Any:
-        return getattr(pytorch().nn.functional, name)(outputs, targets)
+        return getattr(torch.nn.functional, name)(outputs, targets)
 
     return mean
 
 
 def _sparse_from_probabilities(outputs: Any, targets: Any) -> Any:
     """Return the mean cross-entropy of predicted probabilities against class indices."""
-    return pytorch().nn.functional.nll_loss(outputs.clamp(_MIN_PROBABILITY).log(), targets)
+    return torch.nn.functional.nll_loss(outputs.clamp(_MIN_PROBABILITY).log(), targets)
 
 
 def _one_hot_from_probabilities(outputs: Any, targets: Any) -> Any:
@@ -97,7 +97,7 @@ def _one_hot_from_probabilities(outputs: Any, targets: Any) -> Any:
 
 def _binary_from_probabilities(outputs: Any, targets: Any) -> Any:
     """Return the mean binary cross-entropy of predicted probabilities."""
-    return pytorch().nn.functional.binary_cross_entropy(outputs.clamp(_MIN_PROBABILITY, 1 - _MIN_PROBABILITY), targets)
+    return torch.nn.functional.binary_cross_entropy(outputs.clamp(_MIN_PROBABILITY, 1 - _MIN_PROBABILITY), targets)
 
 
 LOSSES: Mapping[str, Loss] = {

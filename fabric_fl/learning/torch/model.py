@@ -28,7 +28,7 @@ from fabric_fl.learning.models.defaults import MAX_UNITS
 from fabric_fl.learning.models.description import PLAIN_MEAN, ModelDescription, ModelRequest
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.module_spec import FACTORY, KIND, OWN, Recipe, require_same_module, versions_of
-from fabric_fl.learning.torch.runtime import adapters, pytorch
+from fabric_fl.learning.torch.runtime import adapters, torch
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task
 from hlf.osutil.strictyaml import Field
@@ -115,14 +115,13 @@ class TaskModule:
 
     def weights(self) -> list[Array]:
         """Return float32 numpy copies of the module's trained parameters and running statistics."""
-        return [part.detach().to("cpu", pytorch().float32, copy=True).numpy() for _, part in self.parts()]
+        return [part.detach().to("cpu", torch.float32, copy=True).numpy() for _, part in self.parts()]
 
     def load(self, model: ModelBlob) -> None:
         """Copy a global model's weights into the PyTorch module.
 
         Buffers that training changes but updates do not contain, such as counters, are reset to their initial values.
         """
-        torch = pytorch()
         with torch.no_grad():
             for name, buffer in self.net.named_buffers():
                 if name in self._kept:
@@ -141,9 +140,9 @@ class TaskModule:
 
     def cast_features(self, features: Any) -> Any:
         """Cast features to the module's floating-point type, such as integer pixels. Token indices are unchanged."""
-        if self._takes_words or not isinstance(features, pytorch().Tensor):
+        if self._takes_words or not isinstance(features, torch.Tensor):
             return features
-        if features.is_floating_point() and self._precision == pytorch().float32:
+        if features.is_floating_point() and self._precision == torch.float32:
             return features
         return features.to(self._precision)
 
@@ -162,10 +161,10 @@ class TaskModule:
         learning = {_join_dotted_name(prefix, "") for prefix in self._learning}
         for name, part in sorted(self.net.state_dict(keep_vars=True).items()):
             layer, _, last = name.rpartition(".")
-            if isinstance(part, pytorch().nn.Parameter):
+            if isinstance(part, torch.nn.Parameter):
                 if not part.requires_grad:
                     yield name, part
-            elif isinstance(part, pytorch().Tensor) and last != "num_batches_tracked" and f"{layer}." not in learning:
+            elif isinstance(part, torch.Tensor) and last != "num_batches_tracked" and f"{layer}." not in learning:
                 yield name, part
 
     def digest(self, *, with_replaced: bool = False) -> str:
@@ -178,7 +177,6 @@ class TaskModule:
                 earlier releases of fabric-fl did. Such layers are never used, and those of a new output head have
                 random weights.
         """
-        torch = pytorch()
         known = hashlib.sha256()
         for name, part in self.frozen():
             if ".original_module." in name and not with_replaced:
@@ -195,7 +193,6 @@ class TaskModule:
         Raises:
             ModelError: The module does not accept the test inputs.
         """
-        torch = pytorch()
         net = copy.deepcopy(self.net).to("cpu", self._precision).eval()
         inputs = torch.from_numpy(probe.inputs())
         inputs = inputs.to(self._precision) if probe.high is None else inputs
@@ -252,9 +249,9 @@ def require_module(net: Any) -> None:
     Raises:
         ModelError: `net` is not a module, or has lazy layers.
     """
-    if not isinstance(net, pytorch().nn.Module):
+    if not isinstance(net, torch.nn.Module):
         raise ModelError(f"the model is a {type(net).__name__}, not a torch.nn.Module", code="FL-MODEL-SHAPE")
-    if any(map(pytorch().nn.parameter.is_lazy, net.parameters())):
+    if any(map(torch.nn.parameter.is_lazy, net.parameters())):
         raise ModelError(
             "the module has lazy layers, whose weights do not exist yet",
             code="FL-MODEL-SHAPE",
@@ -273,7 +270,6 @@ def _accepts(net: Any, /, *inputs: Any, **named: Any) -> bool:
 
 def _precision(net: Any) -> Any:
     """Return `torch.float64` if all of a PyTorch module's parameters have that type, and otherwise `torch.float32`."""
-    torch = pytorch()
     return torch.float64 if {part.dtype for part in net.parameters()} == {torch.float64} else torch.float32
 
 
@@ -300,11 +296,11 @@ def trained_patterns(net: Any) -> tuple[str, ...]:
 
 def unwrapped(net: Any) -> Any:
     """Return the PyTorch module inside any `DataParallel`, `torch.compile` or PEFT wrappers."""
-    parallel = pytorch().nn.parallel
+    parallel = torch.nn.parallel
     while True:
         if isinstance(net, parallel.DataParallel | parallel.DistributedDataParallel):
             net = net.module
-        elif isinstance(getattr(net, "_orig_mod", None), pytorch().nn.Module):  # of torch.compile
+        elif isinstance(getattr(net, "_orig_mod", None), torch.nn.Module):  # of torch.compile
             net = net._orig_mod
         elif type(net).__module__.startswith("peft.") and hasattr(net, "get_base_model"):  # of get_peft_model
             net = net.get_base_model()
@@ -314,12 +310,12 @@ def unwrapped(net: Any) -> Any:
 
 def outputs_of(answer: Any) -> Any:
     """Return a module's outputs as a tensor: many libraries return an object that has them as `logits`."""
-    if isinstance(answer, pytorch().Tensor):
+    if isinstance(answer, torch.Tensor):
         return answer
     if hasattr(answer, "logits"):
         return answer.logits
     inner = next(iter(answer.values() if isinstance(answer, Mapping) else answer), None)
-    if not isinstance(inner, pytorch().Tensor):
+    if not isinstance(inner, torch.Tensor):
         raise TypeError(f"the module returns {type(answer).__name__}, not a tensor")
     return inner
 
@@ -335,7 +331,6 @@ def build_module(recipe: Recipe, allow: Collection[str] = ()) -> Any:
         ModelError: The factory is not allowed, or it makes no module.
     """
     recipe.require_allowed(allow)
-    torch = pytorch()
     with torch.random.fork_rng():
         torch.manual_seed(0)
         return recipe.make(allow)
@@ -390,7 +385,7 @@ def module_outputs(task: TrainingTask, model: ModelBlob, x: Array, net: Any = No
         x: The features.
         net: The module, with these weights.
     """
-    module, torch = module_of(task.architecture, model) if net is None else net, pytorch()
+    module = module_of(task.architecture, model) if net is None else net
     takes_words = Recipe.from_text(task.architecture).probe.high is not None
     features = torch.from_numpy(x.astype(np.int64 if takes_words else np.float32))
     with torch.no_grad():
@@ -487,7 +482,6 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
     recipe = Recipe(factory, args, trained, lora)
     recipe.require_allowed()
     loss = fields["loss"].string("|".join((*LOSSES, OWN)), f"one of {', '.join((*LOSSES, OWN))}")
-    torch = pytorch()
     with torch.random.fork_rng():
         torch.manual_seed(0)  # adapters draw numbers, too: the same file gives the same task
         return describe_torch_model(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib.util
 import sys
 from functools import cache
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fabric_fl.learning.errors import LearningUnavailableError
 from hlf.osutil.pip_hint import package_command
@@ -22,7 +22,7 @@ def require_torch() -> None:
 
 @cache
 def pytorch() -> Any:
-    """Import PyTorch, which takes seconds, once.
+    """Import PyTorch, which takes seconds, once. Use this module's `torch` instead, whose attributes mypy checks.
 
     Raises:
         LearningUnavailableError: The library is not installed.
@@ -31,6 +31,21 @@ def pytorch() -> Any:
     import torch
 
     return torch
+
+
+class _LazyTorch:
+    """A stand-in for the module `torch`, which imports PyTorch when an attribute is first read."""
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_") and name != "__version__":  # Introspection tools probe such names.
+            raise AttributeError(name)
+        return getattr(pytorch(), name)
+
+
+if TYPE_CHECKING:
+    import torch as torch  # noqa: PLC0414 -- the alias exports the name
+else:
+    torch = _LazyTorch()
 
 
 @cache

@@ -18,7 +18,7 @@ from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.model import TaskModule, outputs_of
 from fabric_fl.learning.torch.module_spec import Recipe
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.torch.trainer import make_optimizer
 
 logger = logging.getLogger(__name__)
@@ -43,7 +43,7 @@ def require_same_training(
         ModelError: The weights differ after a step.
     """
     recipe, copies = Recipe.from_text(described.architecture), dict[int, Any]()
-    with pytorch().random.fork_rng(()):  # New adapters draw numbers.
+    with torch.random.fork_rng(()):  # New adapters draw numbers.
         rebuilt = TaskModule(deepcopy(net, copies), recipe)
     originals = {id(copies[id(part)]): part for part in net.parameters() if id(part) in copies}
     pairs = {
@@ -60,7 +60,7 @@ def require_same_training(
         steps = partial(_weights_after_training, own, mine), partial(_weights_after_training, theirs, other)
         step_check.require_same_steps(what, list(pairs), step_check.enlarged(start, factor), *steps)
 
-    with _restoring_module_state(net, own), pytorch().random.fork_rng(()), pytorch().enable_grad():
+    with _restoring_module_state(net, own), torch.random.fork_rng(()), torch.enable_grad():
         # An optimizer over another module's parameters only gives its settings.
         held = {id(part) for group in getattr(optimizer, "param_groups", ()) for part in group["params"]}
         for factor in (1, 10_000) if held & {id(part) for part in net.parameters()} else ():
@@ -68,7 +68,7 @@ def require_same_training(
             other = partial(_take_synthetic_steps, theirs, partial(_task_optimizer, fields, theirs), factor)
             compare(step_check.OPTIMIZER, factor, mine, other)
         of_task = LOSSES.get(described.loss, lambda outputs, labels: (outputs * labels).mean())
-        x = rebuilt.cast_features(pytorch().from_numpy(recipe.probe.inputs())).to(own[0].device)
+        x = rebuilt.cast_features(torch.from_numpy(recipe.probe.inputs())).to(own[0].device)
         try:
             for factor in (1, 8):
                 mine = partial(_step, net, own, x, described.loss, loss if is_from(loss, "torch") else of_task)
@@ -98,7 +98,7 @@ def _restoring_module_state(net: Any, trained: Sequence[Any]) -> Iterator[None]:
             part.requires_grad_(True)
         yield
     finally:
-        with pytorch().no_grad():
+        with torch.no_grad():
             for part, value in values:
                 part.copy_(value)
         for part, is_trained, gradient in flags:
@@ -109,14 +109,14 @@ def _restoring_module_state(net: Any, trained: Sequence[Any]) -> Iterator[None]:
 
 def _tensors_as_arrays(parts: Sequence[Any]) -> list[Array]:
     """Return float32 numpy copies of PyTorch tensors."""
-    return [part.detach().to("cpu", pytorch().float32, copy=True).numpy() for part in parts]
+    return [part.detach().to("cpu", torch.float32, copy=True).numpy() for part in parts]
 
 
 def _weights_after_training(parts: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
     """Set the parameters to `start`, call `train`, and return their new values."""
-    with pytorch().no_grad():
+    with torch.no_grad():
         for part, array in zip(parts, start, strict=True):
-            part.copy_(pytorch().from_numpy(array))
+            part.copy_(torch.from_numpy(array))
             part.grad = None
     train()
     return _tensors_as_arrays(parts)
@@ -127,7 +127,7 @@ def _take_synthetic_steps(parts: Sequence[Any], make: Callable[[], Any], factor:
     optimizer = make()
     for step in range(2):
         for part in parts:
-            part.grad = pytorch().from_numpy(step_check.synthetic_gradient(part.shape, step, factor)).to(part)
+            part.grad = torch.from_numpy(step_check.synthetic_gradient(part.shape, step, factor)).to(part)
         optimizer.step()
 
 
@@ -150,12 +150,12 @@ def _task_optimizer(fields: Mapping[str, Any], parts: Sequence[Any]) -> Any:
 
 def _step(net: Any, parts: Sequence[Any], x: Any, name: str, loss: Callable[[Any, Any], Any]) -> None:
     """Take one trial SGD step on a PyTorch module in eval mode, with made-up labels and a learning rate of 1."""
-    pytorch().default_generator.manual_seed(0)  # for what is random even in `eval`
+    torch.default_generator.manual_seed(0)  # for what is random even in `eval`
     outputs = outputs_of(net.eval()(x)).float()
     outputs = outputs / (1 + outputs.detach().abs().max())  # Libraries cut off extreme probabilities differently.
     outputs = outputs.sigmoid() if name.endswith("crossentropy") else outputs
     labels = step_check.synthetic_labels(name, outputs.shape, min(1, outputs.ndim - 1))
-    loss(outputs, pytorch().from_numpy(labels).to(outputs.device)).backward()
-    with pytorch().no_grad():
+    loss(outputs, torch.from_numpy(labels).to(outputs.device)).backward()
+    with torch.no_grad():
         for part in parts:
             part.sub_(0 if part.grad is None else part.grad)

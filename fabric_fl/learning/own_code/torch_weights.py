@@ -13,7 +13,7 @@ from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.weights import Fit, Part, Role, Weights
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
 from fabric_fl.learning.torch.model import require_module, unwrapped
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
 
 
@@ -83,8 +83,8 @@ class TorchWeights(Weights):
 
 def _copy_array_into_tensor(tensor: Any, array: Array) -> None:
     """Overwrite a PyTorch tensor in place with a numpy array's values, without recording gradients."""
-    with pytorch().no_grad():
-        tensor.copy_(pytorch().from_numpy(np.array(array)))
+    with torch.no_grad():
+        tensor.copy_(torch.from_numpy(np.array(array)))
 
 
 def _classify_module_tensors(net: Any) -> Iterator[Part]:
@@ -93,7 +93,7 @@ def _classify_module_tensors(net: Any) -> Iterator[Part]:
     A tied tensor is an earlier one under a second name. A local tensor is an integer or boolean buffer, such as a
     counter, which is never sent to other organisations.
     """
-    torch, seen = pytorch(), set()
+    seen = set()
     named = dict(net.named_parameters(remove_duplicate=False))
     # A module that was only used for inference so far may have no parameter that requires gradients.
     trained = {name for name, tensor in named.items() if tensor.requires_grad} or set(named)

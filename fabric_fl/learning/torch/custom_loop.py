@@ -12,7 +12,7 @@ from typing import Any
 
 from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.own_code.job import Job
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
@@ -39,7 +39,7 @@ class Penalty:
         self._terms = [
             (part, part.detach().clone(), part.new_tensor(correction))
             for part, correction in zip(parts, corrections, strict=True)
-            if isinstance(part, pytorch().nn.Parameter)  # `fit` may unfreeze one.
+            if isinstance(part, torch.nn.Parameter)  # `fit` may unfreeze one.
         ]
         self._task, self._ids = task, {id(part) for part, _, _ in self._terms}
         self._calls = 0
@@ -75,7 +75,7 @@ class Penalty:
         """
         for group in optimizer.param_groups if self._task.correction is not None else ():
             for part in self._ids.intersection(map(id, group["params"])):
-                if not isinstance(optimizer, pytorch().optim.SGD):
+                if not isinstance(optimizer, torch.optim.SGD):
                     self._other_optimizer = type(optimizer).__name__
                 elif group["momentum"]:
                     self._other_optimizer = "momentum"
@@ -165,7 +165,7 @@ class OwnLoop:
             returned = self._fit(net, job)
         if not is_first and not self._is_checked:
             self._forget_recreated_optimizers(stepped)
-        if isinstance(returned, pytorch().nn.Module) and returned is not net:
+        if isinstance(returned, torch.nn.Module) and returned is not net:
             if penalty is not None:
                 penalty.note_copy()
             _take_weights(net, returned)
@@ -197,7 +197,7 @@ def _with_schedules(optimizer: Any) -> list[Any]:
     """
     if "initial_lr" not in optimizer.param_groups[0]:
         return [optimizer]
-    kind = pytorch().optim.lr_scheduler.LRScheduler
+    kind = torch.optim.lr_scheduler.LRScheduler
     schedules = [thing for thing in gc.get_objects() if issubclass(type(thing), kind)]
     return [optimizer, *(schedule for schedule in schedules if getattr(schedule, "optimizer", None) is optimizer)]
 

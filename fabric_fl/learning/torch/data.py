@@ -14,7 +14,7 @@ from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.torch.sampling import loader_like, sampled_examples
 
 _REMEDY_EXAMPLE = "Correct it, or leave it out of the data set."
@@ -49,7 +49,7 @@ class TorchData:
         self._draws: int | None = None
         self.has_repeats = False
         self._source = data  # None once examples are excluded
-        if isinstance(data, pytorch().utils.data.DataLoader):
+        if isinstance(data, torch.utils.data.DataLoader):
             self._collate, self._workers = data.collate_fn, max(workers, data.num_workers)
             self._reading = {"pin_memory": data.pin_memory, "worker_init_fn": data.worker_init_fn}
             if _is_map_style_dataset(data.dataset):
@@ -82,7 +82,6 @@ class TorchData:
         Raises:
             DataError: An example cannot be read, or differs in its shape (FL-DATA-EXAMPLE).
         """
-        torch = pytorch()
         if self._examples is not None:
             for numbers in chosen:
                 x, y = self._examples.x[numbers], self._examples.y[numbers]
@@ -126,7 +125,7 @@ class TorchData:
             return TorchData(self._examples.only(chosen), self._workers)
         some = copy(self)
         some._source = None
-        some._dataset = pytorch().utils.data.Subset(self._dataset, np.flatnonzero(chosen).tolist())
+        some._dataset = torch.utils.data.Subset(self._dataset, np.flatnonzero(chosen).tolist())
         if self._probabilities is not None:
             some._probabilities = self._probabilities[chosen] / self._probabilities[chosen].sum()
             some._draws = max(1, round((self._draws or len(self)) * chosen.mean()))
@@ -140,9 +139,9 @@ class TorchData:
         if given is self._source:
             return given
         if self._examples is None:
-            is_loader = isinstance(given, pytorch().utils.data.DataLoader)
+            is_loader = isinstance(given, torch.utils.data.DataLoader)
             return loader_like(given, self._dataset, self._probabilities, self._draws) if is_loader else self._dataset
-        if _are_arrays(given) and pytorch().is_tensor(given[0]):
+        if _are_arrays(given) and torch.is_tensor(given[0]):
             return next(self.batches([np.arange(len(self))]))
         return self._examples.x, self._examples.y
 
@@ -235,7 +234,7 @@ class TorchData:
 
 def _is_map_style_dataset(data: Any) -> bool:
     """Return whether `data` has a length and can be indexed by position, unlike an `IterableDataset` or a dict."""
-    is_stream = isinstance(data, str | bytes | Mapping | pytorch().utils.data.IterableDataset)
+    is_stream = isinstance(data, str | bytes | Mapping | torch.utils.data.IterableDataset)
     return not is_stream and hasattr(data, "__len__") and hasattr(data, "__getitem__")
 
 
@@ -280,7 +279,7 @@ def features_and_labels(batch: Any) -> tuple[Any, Any]:
 
 def tensors_in(batch: Any) -> Iterator[Any]:
     """Yield the tensors of a batch, at any depth of nesting."""
-    if isinstance(batch, pytorch().Tensor):
+    if isinstance(batch, torch.Tensor):
         yield batch
     elif isinstance(batch, Mapping):
         for inner in batch.values():
@@ -292,9 +291,9 @@ def tensors_in(batch: Any) -> Iterator[Any]:
 
 def to_device(batch: Any, device: Any) -> Any:
     """Return a batch with its tensors on a device. A named tuple, and an object with `to`, keep their class."""
-    if isinstance(batch, pytorch().Tensor):
+    if isinstance(batch, torch.Tensor):
         # Apple's GPUs have no float64
-        return batch.to(device, pytorch().float32 if batch.dtype == pytorch().float64 else batch.dtype)
+        return batch.to(device, torch.float32 if batch.dtype == torch.float64 else batch.dtype)
     if callable(getattr(batch, "to", None)):  # such as transformers' BatchEncoding, or a batch of graphs
         return batch.to(device)
     if isinstance(batch, tuple) and hasattr(batch, "_fields"):

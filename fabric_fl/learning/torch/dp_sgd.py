@@ -12,7 +12,7 @@ from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, train
 from fabric_fl.learning.torch.data import TorchData, features_and_labels, to_device
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.model import TaskModule, outputs_of
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
 
 
@@ -60,7 +60,6 @@ def train_module_dp_sgd(task: TrainingTask, module: TaskModule, data: TorchData,
 
 def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -> Weights:
     """Sum a batch's per-example gradients, each clipped to the L2 norm `clip` over all tensors together."""
-    torch = pytorch()
     features, labels = features_and_labels(batch)
     if not torch.is_tensor(features):
         raise DataError(
@@ -90,6 +89,6 @@ def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -
 
 def _copy_into_parameters(parameters: list[Any], weights: Weights) -> None:
     """Overwrite PyTorch parameters in place with one numpy array each, without recording gradients."""
-    with pytorch().no_grad():
+    with torch.no_grad():
         for parameter, array in zip(parameters, weights, strict=True):
-            parameter.copy_(pytorch().from_numpy(array))
+            parameter.copy_(torch.from_numpy(array))

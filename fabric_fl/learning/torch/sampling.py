@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 
 
 class Sampled(NamedTuple):
@@ -36,7 +36,7 @@ def sampled_examples(loader: Any) -> Sampled:
     has each example's probability and the number of draws per epoch. A sampler of an unknown kind is run for one epoch,
     to find which examples it draws and whether it repeats any.
     """
-    data, dataset = pytorch().utils.data, loader.dataset
+    data, dataset = torch.utils.data, loader.dataset
     is_usual = loader.batch_sampler is None or type(loader.batch_sampler) is data.BatchSampler
     sampler = loader.batch_sampler.sampler if is_usual and loader.batch_sampler is not None else loader.sampler
     if is_usual and isinstance(sampler, data.SequentialSampler | data.DistributedSampler):
@@ -56,7 +56,7 @@ def sampled_examples(loader: Any) -> Sampled:
 
 def is_plain(loader: Any) -> bool:
     """Return whether a `DataLoader` reads each example of its data set once, in order or shuffled."""
-    data = pytorch().utils.data
+    data = torch.utils.data
     is_usual = loader.batch_sampler is None or type(loader.batch_sampler) is data.BatchSampler
     sampler = getattr(loader.batch_sampler, "sampler", loader.sampler)
     is_whole = type(sampler) in (data.SequentialSampler, data.RandomSampler) and len(sampler) == len(loader.dataset)
@@ -75,13 +75,15 @@ def loader_like(
         draws: Number of draws in an epoch; None for the number of examples.
         trains: Whether it is for training. Otherwise it reads all examples, in their order.
     """
-    data, batches = pytorch().utils.data, loader.batch_sampler
+    data, batches = torch.utils.data, loader.batch_sampler
     is_ordered = not trains or isinstance(getattr(batches, "sampler", loader.sampler), data.SequentialSampler)
-    sampler = (data.SequentialSampler if is_ordered else data.RandomSampler)(dataset)
+    sampler: Any = (data.SequentialSampler if is_ordered else data.RandomSampler)(dataset)
+    if probabilities is not None:
+        sampler = data.WeightedRandomSampler(probabilities.tolist(), draws or len(dataset))
     return data.DataLoader(
         dataset,
         None if batches is None else getattr(batches, "batch_size", None) or len(next(iter(batches))),
-        sampler=sampler if probabilities is None else data.WeightedRandomSampler(probabilities, draws or len(dataset)),
+        sampler=sampler,
         drop_last=trains and getattr(batches, "drop_last", False),
         **{name: getattr(loader, name) for name in ("collate_fn", "num_workers", "pin_memory", "worker_init_fn")},
     )
@@ -89,4 +91,4 @@ def loader_like(
 
 def _subset(dataset: Any, indices: Array) -> Any:
     """Return a PyTorch `Subset` of a data set at these indices; the data set itself if they cover all of it."""
-    return dataset if len(indices) == len(dataset) else pytorch().utils.data.Subset(dataset, indices.tolist())
+    return dataset if len(indices) == len(dataset) else torch.utils.data.Subset(dataset, indices.tolist())

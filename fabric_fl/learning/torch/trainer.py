@@ -31,7 +31,7 @@ from fabric_fl.learning.torch.dp_sgd import require_without_statistics, train_mo
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
 from fabric_fl.learning.torch.model import TaskModule, build_module, with_merged_adapters
 from fabric_fl.learning.torch.module_spec import KIND, OWN, Recipe
-from fabric_fl.learning.torch.runtime import pytorch, require_torch
+from fabric_fl.learning.torch.runtime import require_torch, torch
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 
 _log = logging.getLogger(__name__)
@@ -108,7 +108,7 @@ class TorchTrainer(BaseTrainer):
         super().__init__(data, holdout, reading, class_weight or None)
         self._given, self._is_share = data, isinstance(holdout, Real)
         self._allow, self._has_warned = allow, False
-        is_builder = callable(model) and not isinstance(model, pytorch().nn.Module)
+        is_builder = callable(model) and not isinstance(model, torch.nn.Module)
         self._own = model() if is_builder else model
         self._loss, self._fit = loss, None if fit is None else OwnLoop(fit)
         self._device = _device(device)
@@ -140,7 +140,7 @@ class TorchTrainer(BaseTrainer):
         for data in (self._data, self._holdout):
             if data is not None:
                 few = np.arange(min(2, len(data)))
-                with pytorch().no_grad():
+                with torch.no_grad():
                     for batch in data.batches([few]):
                         loss, outputs, _ = self._forward(task, module, to_device(batch, self._device))
                 if not loss.isfinite():
@@ -213,7 +213,7 @@ class TorchTrainer(BaseTrainer):
             assert self._module is not None
             parts = [part for _, part in self._module.parts()]
             learnt = [part for part in parts if part.requires_grad]
-            slopes = pytorch().autograd.grad(loss * share, learnt, allow_unused=True)
+            slopes = torch.autograd.grad(loss * share, learnt, allow_unused=True)
             for index, slope in enumerate(slopes):  # parameters come first
                 if slope is not None:
                     gradient[index] += slope.float().cpu().numpy()
@@ -308,7 +308,6 @@ class TorchTrainer(BaseTrainer):
     def _run_own_loop(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
         """Train with the user's `fit` instead of the built-in loop, then restore the frozen parameters."""
         assert self._fit is not None
-        torch = pytorch()
         frozen = [(name, part.detach().clone()) for name, part in module.frozen()]
         learnt = {name for name, part in module.net.named_parameters() if part.requires_grad}
         module.train()
@@ -362,7 +361,7 @@ class TorchTrainer(BaseTrainer):
         learnt = [(name, part) for name, part in module.parts() if part.requires_grad]
         with self._seeded(0), suppress(DataError):  # A normalisation cannot train on a single example.
             loss, _, _ = self._forward(task, module, to_device(batch, self._device))
-            slopes = pytorch().autograd.grad(loss, [part for _, part in learnt], allow_unused=True)
+            slopes = torch.autograd.grad(loss, [part for _, part in learnt], allow_unused=True)
             if idle := [name for (name, _), slope in zip(learnt, slopes, strict=True) if slope is None]:
                 _log.warning(
                     "these weights did not affect the loss of two examples, and may never be trained: %s. The "
@@ -377,7 +376,7 @@ class TorchTrainer(BaseTrainer):
                 message, remedy = "class_weight needs one class for each example", "Weight them in your own `loss`."
                 raise DataError(message, code="FL-DATA-WEIGHTS", remedy=remedy)
             weights = (1 if weights is None else weights) * class_weights(labels.cpu().numpy(), self._class_weight)
-        return None if weights is None else pytorch().tensor(weights, dtype=pytorch().float32, device=self._device)
+        return None if weights is None else torch.tensor(weights, dtype=torch.float32, device=self._device)
 
     def _forward(
         self,
@@ -396,7 +395,7 @@ class TorchTrainer(BaseTrainer):
         try:
             with self._autocast_context():
                 outputs = module.outputs(features).float()
-        except pytorch().OutOfMemoryError:
+        except torch.OutOfMemoryError:
             raise
         except (RuntimeError, ValueError, TypeError, IndexError) as error:
             message = f"the model does not take {_describe_features(features)}: {str(error).splitlines()[0]}"
@@ -414,7 +413,7 @@ class TorchTrainer(BaseTrainer):
         module.load(model)
         module.net.eval()
         # Gradients take as much memory as in training. Without them, four times as many examples fit.
-        size = -(-task.batch_size // self._accumulate) * (1 if pytorch().is_grad_enabled() else 4)
+        size = -(-task.batch_size // self._accumulate) * (1 if torch.is_grad_enabled() else 4)
         chosen = held_out.in_order(size)
         with _reporting_out_of_memory():
             for numbers, batch in zip(chosen, held_out.batches(chosen), strict=True):
@@ -426,7 +425,7 @@ class TorchTrainer(BaseTrainer):
         If the task uses a custom loss, the predictions and labels are empty.
         """
         total, answers, labels = 0.0, [np.zeros((0, 1), np.float32)], [np.zeros((0, 1), np.float32)]
-        with pytorch().no_grad():
+        with torch.no_grad():
             for loss, outputs, given, share in self._over_holdout(task, model):
                 total += float(loss) * share
                 if outputs is not None:
@@ -444,13 +443,12 @@ class TorchTrainer(BaseTrainer):
         """Return a context that computes in bfloat16 if `autocast` was chosen, and otherwise does nothing."""
         if self._autocast is None:
             return nullcontext()
-        context: AbstractContextManager[Any] = pytorch().autocast(self._device.type, pytorch().bfloat16)
+        context: AbstractContextManager[Any] = torch.autocast(self._device.type, torch.bfloat16)
         return context
 
     @contextmanager
     def _seeded(self, seed: int) -> Iterator[None]:
         """Seed the random generators of Python, numpy and PyTorch for the `with` block, and restore them after it."""
-        torch = pytorch()
         kind = self._device.type
         devices, forked = ((), "cuda") if kind == "cpu" else (None, kind)
         with GLOBAL_RNG_LOCK, torch.random.fork_rng(devices, device_type=forked), seeded(seed):
@@ -462,7 +460,7 @@ def _reporting_out_of_memory() -> Iterator[None]:
     """Convert PyTorch's OutOfMemoryError in the `with` block to a TrainingError that suggests `accumulate`."""
     try:
         yield
-    except pytorch().OutOfMemoryError as error:
+    except torch.OutOfMemoryError as error:
         raise TrainingError(
             f"the device is out of memory: {str(error).splitlines()[0]}",
             code="FL-TRAIN-MEMORY",
@@ -475,10 +473,9 @@ def _device(given: Any) -> Any:
 
     Under `torchrun`, the default GPU is the one with this process's local rank.
     """
-    torch = pytorch()
     if given is None and (accelerator := getattr(torch, "accelerator", None)) and accelerator.is_available():
-        index = int(os.environ["LOCAL_RANK"]) if "LOCAL_RANK" in os.environ else None
-        return torch.device(accelerator.current_accelerator().type, index)
+        kind, index = accelerator.current_accelerator().type, os.environ.get("LOCAL_RANK")
+        return torch.device(kind) if index is None else torch.device(kind, int(index))
     try:
         return torch.device(given or "cpu")
     except (RuntimeError, TypeError) as error:
@@ -575,4 +572,4 @@ def make_optimizer(
         options["eps"] = options.pop("epsilon")
     if "beta_1" in options:
         options["betas"] = options.pop("beta_1"), options.pop("beta_2")
-    return getattr(pytorch().optim, kind)(list(parameters), lr=learning_rate, **options)
+    return getattr(torch.optim, kind)(list(parameters), lr=learning_rate, **options)

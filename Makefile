@@ -12,11 +12,14 @@ LIBRARIES := .venv-libraries
 SIDE_BY_SIDE := @tests/side_by_side
 # Demos and tests start many processes of this checkout, which would compile it each time if they kept no bytecode.
 KEEP_BYTECODE := env -u PYTHONDONTWRITEBYTECODE
+# Further options of pytest. CI passes --only-accepted-skips.
+TEST_OPTIONS ?=
+PYTEST := $(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file $(TEST_OPTIONS)
 # The libraries warn of their own affairs, so warnings are no errors in their tests.
 LIBRARY_TESTS := $(KEEP_BYTECODE) TFF_PYTHON=$(abspath $(BIN))/python $(LIBRARIES)/bin/python -m pytest tests/libraries -o 'python_files=*_cases.py' -W default
 
 .DEFAULT_GOAL := help
-.PHONY: help python demo demo-plain demo-masked check check-changed test test-rest test-libraries test-all test-durations test-fabric chaos soak bench bench-scores docs lint lint-libraries network-up network-down network-status clean quick-tests tff-platform
+.PHONY: help python demo demo-plain demo-masked check check-changed test test-core test-rest test-libraries test-all test-durations test-fabric chaos soak bench bench-scores docs lint lint-libraries network-up network-down network-status clean quick-tests tff-platform
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
@@ -36,7 +39,7 @@ demo-masked: tff-platform $(STAMP) ## the same with masked updates (secure aggre
 	@exec $(KEEP_BYTECODE) $(BIN)/python -m demo --masked
 
 check: lint ## lint, types and the tests that start no process, in three minutes (another Python: PYTHON=python3.13 VENV=.venv313)
-	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file -p without_processes tests/contract tests/hlf tests/unit tests/released
+	@$(PYTEST) -p without_processes tests/contract tests/hlf tests/unit tests/released
 
 check-changed: lint ## the same, but only the tests of what has changed since main (SINCE=HEAD: since the last commit)
 	@$(KEEP_BYTECODE) $(BIN)/python tests/support/changed.py $(SINCE)
@@ -44,17 +47,20 @@ check-changed: lint ## the same, but only the tests of what has changed since ma
 test: $(STAMP) ## lint, types and the quick tests, in five minutes; reports what was skipped, and why
 	@$(MAKE) --no-print-directory --jobs=2 lint quick-tests
 
+test-core: $(STAMP) ## the quick tests of what decides a model's bytes; CI runs them with PYTHON=python3.13 VENV=.venv313
+	@$(PYTEST) -p parts --part=quick tests/released tests/contract $(addprefix tests/unit/,aggregation learning scoring sdk)
+
 test-rest: $(STAMP) ## the slow tests, which `make test` leaves out: TensorFlow, packages, killed processes
-	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file -p parts --part=rest
+	@$(PYTEST) -p parts --part=rest
 
 test-libraries: lint-libraries ## the tests with PyTorch, Keras 3, Opacus and Flower, in an environment of 7 GB
-	@$(LIBRARY_TESTS) $(SIDE_BY_SIDE) -p file_by_file -p library_counts
+	@$(LIBRARY_TESTS) $(SIDE_BY_SIDE) -p file_by_file -p library_counts $(TEST_OPTIONS)
 
 test-all: test ## `make test`, and then the rest
 	@$(MAKE) --no-print-directory test-rest
 
 test-durations: $(STAMP) ## run every test, and keep each file's duration in tests/durations.json, which decides what `make test` runs
-	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file --keep-durations
+	@$(PYTEST) --keep-durations
 
 test-fabric: $(STAMP) ## the tests on Hyperledger Fabric, recorded in docs/compatibility.json; needs Fabric's programs
 	@$(KEEP_BYTECODE) $(BIN)/python tests/compatibility.py
@@ -113,7 +119,7 @@ $(LIBRARIES)/.synced: $(STAMP) tests/libraries/pyproject.toml tests/libraries/uv
 	@touch $@
 
 quick-tests: $(STAMP)
-	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file -p parts --part=quick
+	@$(PYTEST) -p parts --part=quick
 
 # TensorFlow Federated publishes wheels for one platform; everything but the demos and training with it works elsewhere too.
 tff-platform:

@@ -72,11 +72,11 @@ def keras_says(loss, answers, true):
     return results
 
 
-@pytest.mark.parametrize("outputs", [1, 2, 3])
-@pytest.mark.parametrize("loss", LOSSES)
+@pytest.mark.parametrize(
+    ("loss", "outputs"),
+    [(loss, outputs) for loss in LOSSES for outputs in (1, 2, 3) if outputs > 1 or "categorical" not in loss],
+)
 def test_every_metric_is_that_of_keras(loss, outputs):
-    if outputs == 1 and "categorical" in loss:
-        pytest.skip("one output tells no classes apart")
     answers, true = examples(loss, outputs)
     description = describe_keras_model(answering_model(outputs), loss)
     wanted = ("auc.each", "recall.each", "precision.each", "rmse", "mae")

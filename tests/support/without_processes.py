@@ -1,6 +1,7 @@
 """A pytest plugin for `make check`: a test is left out at the moment in which it would start a process.
 
-So nobody marks such tests, and none is forgotten. `make test-all` runs them all.
+So nobody marks such tests, and none is forgotten. `make test-all` runs them all. CI does not use this plugin,
+because it also skips a test that fails after such an attempt; `--only-accepted-skips` accepts none of its skips.
 """
 
 from __future__ import annotations

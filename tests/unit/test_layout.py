@@ -11,6 +11,7 @@ from pathlib import Path
 
 import parts
 import pytest
+from library_counts import libraries_of
 from locked_extras import EXTRAS, listed, shipped
 
 import fabric_fl
@@ -73,9 +74,56 @@ def test_continuous_integration_runs_what_a_developer_runs():
         "make docs",
         "make test",
         "make test-rest",
-        "make check PYTHON=python3.13 VENV=.venv313",
+        "make test-libraries",
+        "make test-core PYTHON=python3.13 VENV=.venv313",
     ]
+    assert "export TEST_OPTIONS=--only-accepted-skips" in commands
     assert "set -eu" in commands
+
+
+@pytest.mark.parametrize("target", ["test", "test-rest", "test-libraries", "test-core"])
+def test_each_target_of_continuous_integration_passes_its_options_to_pytest(target):
+    variables = BY_HAND | {"TEST_OPTIONS": "--only-accepted-skips"}
+
+    shown = subprocess.check_output(["make", "--dry-run", target], cwd=ROOT, env=variables, text=True)
+
+    (command,) = (line for line in shown.splitlines() if "-m pytest" in line)
+    assert "--only-accepted-skips" in command.split()
+
+
+def test_every_file_with_tests_of_a_library_is_collected_and_counted():
+    files = [
+        file for file in (ROOT / "tests/libraries").glob("*.py") if re.search(r"def test_|class Test", file.read_text())
+    ]
+
+    wrong = [file.name for file in files if not (file.stem.endswith("_cases") and libraries_of(file))]
+
+    assert files
+    assert wrong == [], "name it after its library, like own_torch_cases.py"
+
+
+def test_the_lock_file_of_the_libraries_follows_the_projects():
+    """Another mypy reports other errors, and `file_by_file.py` depends on private parts of Hypothesis."""
+    ours, theirs = (
+        {each["name"]: each for each in project(f"{folder}/uv.lock")["package"]} for folder in (".", "tests/libraries")
+    )
+    remedy = "set the versions in tests/libraries/pyproject.toml, and run uv lock --project tests/libraries"
+
+    for name in ("fabric-fl", "hypothesis", "mypy", "pytest"):
+        assert theirs[name]["version"] == ours[name]["version"], remedy
+    assert theirs["fabric-fl"]["metadata"]["requires-dist"] == ours["fabric-fl"]["metadata"]["requires-dist"], remedy
+
+
+@pytest.mark.text
+def test_pytorch_is_called_so_that_mypy_checks_the_call():
+    """mypy cannot know which module `pytorch()` returns."""
+    files = [
+        file
+        for file in (ROOT / "fabric_fl").rglob("*.py")
+        if re.search(r"pytorch\(\)\.|= pytorch\(\)", file.read_text())
+    ]
+
+    assert files == [], "use `from fabric_fl.learning.torch.runtime import torch`"
 
 
 def test_no_two_files_of_tests_have_the_same_name():
@@ -132,7 +180,7 @@ def test_make_demo_on_a_platform_without_tff_names_an_alternative(demo):
 
 
 @pytest.mark.text
-def test_nothing_but_the_lock_file_names_a_package_registry():
+def test_nothing_but_the_lock_files_names_a_package_registry():
     hosts = re.compile("|".join((r"pypi\.org", r"pythonhosted\.", r"registry\.npmjs", r"proxy\.golang")))
     files = [
         ROOT / "Makefile",
@@ -143,7 +191,12 @@ def test_nothing_but_the_lock_file_names_a_package_registry():
     ]
     for folder in OURS:
         files += [path for path in (ROOT / folder).rglob("*") if path.is_file() and "node_modules" not in path.parts]
-    naming = [path for path in files if path != Path(__file__) and hosts.search(path.read_text(errors="ignore"))]
+    naming = [
+        path
+        for path in files
+        if path not in (Path(__file__), ROOT / "tests/libraries/uv.lock")
+        and hosts.search(path.read_text(errors="ignore"))
+    ]
 
     assert len(files) > 50
     assert naming == []

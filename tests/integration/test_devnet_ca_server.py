@@ -92,17 +92,24 @@ def test_shutdown_does_not_wait_for_idle_or_half_open_connections(tmp_path):
 def test_only_clients_with_slow_requests_are_disconnected(tmp_path, monkeypatch):
     monkeypatch.setattr("hlf.osutil.webserver._CHECK_INTERVAL_S", 0.3)
     with devnet_ca(ORG, tmp_path) as (_, where), contextlib.ExitStack() as clients:
-        slow = [clients.enter_context(connect(where.url)) for _ in range(4)]
-        for connection, said in zip(
-            slow, (b"", b"GET /cai", b"POST /enroll HTTP/1.1\r\nHost: h\r\n", b""), strict=True
-        ):
-            connection.sendall(said)
-        slow[3].sendall(b"POST /enroll HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\nhalf")
+        slow = []
+        head = b"POST /enroll HTTP/1.1\r\nHost: localhost\r\n"
+        for said in (b"", b"GET /cai", head, head + b"Content-Length: 100\r\n\r\nhalf"):
+            slow.append(clients.enter_context(connect(where.url)))
+            with contextlib.suppress(OSError):  # On a busy machine, the server may have disconnected it already.
+                slow[-1].sendall(said)
+        began = active = time.monotonic()
         busy = clients.enter_context(connect(where.url))
-        began = time.monotonic()
-        while time.monotonic() - began < 1:
-            busy.sendall(b"HEAD /cainfo HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            assert read_head(busy).startswith(b"HTTP/1.1 200 OK")
+        while (sending := time.monotonic()) - began < 1:
+            answer = b""
+            with contextlib.suppress(OSError):
+                busy.sendall(b"HEAD /cainfo HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                answer = read_head(busy)
+            # If the machine has paused this client for a whole interval, the server is right to disconnect it.
+            assert answer.startswith(b"HTTP/1.1 200 OK") or time.monotonic() - active >= 0.3
+            if not answer:
+                break
+            active = sending
             time.sleep(0.05)
         for connection in slow:
             with contextlib.suppress(ConnectionResetError, ssl.SSLEOFError):

@@ -157,9 +157,10 @@ def test_a_process_that_does_not_register_times_out():
 def test_a_silent_chaincode_times_out_and_its_later_requests_are_rejected():
     async def test() -> None:
         late: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
+        timed_out = asyncio.Event()
 
         async def slow(stream: Stream, transaction: Message) -> None:
-            await asyncio.sleep(0.4)
+            await timed_out.wait()
             late.set_result(await stream.ask(transaction, Message.GET_STATE, b""))
 
         async with (
@@ -171,6 +172,7 @@ def test_a_silent_chaincode_times_out_and_its_later_requests_are_rejected():
             assert str(caught.value) == (
                 "failed to execute transaction tx1: error sending: timeout expired while executing transaction"
             )
+            timed_out.set()
             refused = await late
         assert refused.type == Message.ERROR
         assert refused.payload == b"GET_STATE failed: transaction ID: tx1: no ledger context"

@@ -73,12 +73,11 @@ class TestWaiting:
             numbers: list[int] = []
             committer = ObservedCommitter(trial.ledger, trial.validator)
             committer.observer = lambda committed: numbers.append(committed.number)
-            for _ in range(3):
+            for height in (3, 4, 5):
                 writing = asyncio.create_task(committer.commit(trial.block([write()])))
                 await asyncio.sleep(0)
                 writing.cancel()
-                await committer.wait_for_height(trial.ledger.height + (0 if numbers else 1))
-                await asyncio.sleep(0.05)
+                await committer.wait_for_height(height)
             await committer.close()
             return numbers
 

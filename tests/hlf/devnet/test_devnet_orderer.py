@@ -8,6 +8,7 @@ import logging
 import sqlite3
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Self
 
 import grpc
 import pytest
@@ -134,6 +135,25 @@ def _expired_client() -> SigningIdentity:
     return SigningIdentity(Identity("Org1MSP", certificate.public_bytes(serialization.Encoding.PEM)), key)
 
 
+class LoopClock:
+    """Within this context, the running event loop's time passes only in `advance`, however busy the machine is."""
+
+    def __enter__(self) -> Self:
+        self._loop = asyncio.get_running_loop()
+        self._now = self._loop.time()
+        self._loop.time = lambda: self._now
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        del self._loop.time
+
+    async def advance(self, seconds: float) -> None:
+        """Move the clock, and let the tasks run that this wakes."""
+        self._now += seconds
+        for _ in range(20):  # A timer reaches its task through several turns of the loop.
+            await asyncio.sleep(0)
+
+
 class TestCutting:
     def _sizes(
         self, trial: LedgerOnTrial, batch: BatchSettings, broadcast: Callable[[Orderer], object], transactions: int
@@ -154,19 +174,16 @@ class TestCutting:
         blocks = [trial.ledger.block(number) for number in range(start, trial.ledger.height)]
         return [len(block.data.data) for block in blocks if block is not None]
 
+    @pytest.mark.timeout(60)  # An orderer that waited for a timer would wait for ever.
     def test_a_single_transaction_is_ordered_without_delay(self, trial: LedgerOnTrial) -> None:
-        envelope = write()
-        loop_time: list[float] = []
-
-        async def run() -> None:
+        async def run() -> int:
             async with ordering(trial) as (orderer, committer):
-                begin = asyncio.get_running_loop().time()
-                orderer.broadcast(envelope)
-                await committer.wait_for_tx(tx_id_of(envelope))
-                loop_time.append(asyncio.get_running_loop().time() - begin)
+                with LoopClock():
+                    envelope = write()
+                    orderer.broadcast(envelope)
+                    return (await committer.wait_for_tx(tx_id_of(envelope))).block
 
-        asyncio.run(run())
-        assert loop_time[0] < 0.25  # a few milliseconds; a batch timeout would be seconds
+        assert asyncio.run(run()) == 2
 
     def test_transactions_that_arrive_during_a_commit_share_the_next_block(
         self, trial: LedgerOnTrial, monkeypatch: pytest.MonkeyPatch
@@ -201,22 +218,18 @@ class TestCutting:
         settings = BatchSettings(preferred_max_bytes=2 * size + 100, timeout=0.05)
         assert self._sizes(trial, settings, lambda orderer: [orderer.broadcast(e) for e in envelopes], 5) == [2, 2, 1]
 
+    @pytest.mark.timeout(60)  # The clock stops just after the first transaction's timeout.
     def test_blocks_are_cut_by_time(self, trial: LedgerOnTrial) -> None:
-        times: list[float] = []
-
-        async def run() -> None:
+        async def run() -> list[int]:
             async with ordering(trial, BatchSettings(timeout=0.3)) as (orderer, committer):
                 envelopes = [write(f"k{i}") for i in range(3)]
-                begin = asyncio.get_running_loop().time()
-                for envelope in envelopes:
-                    orderer.broadcast(envelope)
-                    await asyncio.sleep(0.05)
-                statuses = [await committer.wait_for_tx(tx_id_of(envelope)) for envelope in envelopes]
-                times.append(asyncio.get_running_loop().time() - begin)
-                assert {status.block for status in statuses} == {2}
+                with LoopClock() as clock:
+                    for envelope, seconds in zip(envelopes, (0.1, 0.19, 0.02), strict=True):
+                        orderer.broadcast(envelope)
+                        await clock.advance(seconds)
+                    return [(await committer.wait_for_tx(tx_id_of(envelope))).block for envelope in envelopes]
 
-        asyncio.run(run())
-        assert 0.3 <= times[0] < 2
+        assert asyncio.run(run()) == [2, 2, 2]
 
     def test_order_is_the_order_of_arrival_unless_a_fault_is_asked_for(self, trial: LedgerOnTrial) -> None:
         async def run(*, reverse: bool) -> list[str]:

@@ -11,21 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from fabric_fl.network import Consortium
 from hlf.gateway import connect
-from hlf.osutil.ports import free_ports, is_free
+from hlf.osutil.ports import free_ports
 
 COMMAND = Path(sys.executable).with_name("fabric-fl")
 CONTRACT = Path(__file__).parents[1] / "conformance" / "kv_contract.py"
-TAKEN = [
-    address
-    for address in map(str, Consortium.default(2).addresses().values())
-    if not is_free(address.rpartition(":")[0], int(address.rpartition(":")[2]))
-]
-
-pytestmark = pytest.mark.skipif(
-    bool(TAKEN), reason=f"`network up --orgs` takes fixed ports, and of them are in use: {TAKEN}"
-)
 
 
 def call(folder: Path, *arguments: str, fails: bool = False) -> subprocess.CompletedProcess[str]:

@@ -102,8 +102,9 @@ def chosen(config: pytest.Config) -> bool:
 def pytest_configure(config: pytest.Config) -> None:
     if hasattr(config, "workerinput") and not chosen(config):
         config.pluginmanager.register(FileByFile())
-        # Hypothesis tries constants of the modules that are loaded: other ones in each run, if it were left to itself
-        providers._get_local_constants = constants_of_the_product
+        # Hypothesis draws constants from the loaded modules, so examples would depend on which files share a process.
+        # It has no setting for this. `setattr` fails if a later version renames the function.
+        pytest.MonkeyPatch().setattr(providers, "_get_local_constants", constants_of_the_product)
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:

@@ -18,7 +18,7 @@ from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
 from fabric_fl.learning.torch.frozen import watch_tensor
 from fabric_fl.learning.torch.model import require_module, unwrapped
 from fabric_fl.learning.torch.private_round import PrivateRound, layer_obstacle
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
@@ -51,9 +51,9 @@ class TorchWeights(Weights):
     def assign(self, arrays: Mapping[int, Array]) -> None:
         """Copy new values into the PyTorch module's tensors, and put it into evaluation mode."""
         self._refresh_tensor_references()
-        with pytorch().no_grad():
+        with torch.no_grad():
             for place, array in arrays.items():
-                self.parts[place].value.copy_(pytorch().from_numpy(np.array(array)))
+                self.parts[place].value.copy_(torch.from_numpy(np.array(array)))
         self.model.eval()
 
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> None:
@@ -119,7 +119,7 @@ def _classify_module_tensors(net: Any) -> Iterator[Part]:
 
     A tied tensor is an earlier one under a second name.
     """
-    torch, seen = pytorch(), set()
+    seen = set()
     named = dict(net.named_parameters(remove_duplicate=False))
     # A module that was only used for inference so far may have no parameter that requires gradients.
     trained = {name for name, tensor in named.items() if tensor.requires_grad} or set(named)

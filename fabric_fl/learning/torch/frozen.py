@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from fabric_fl.learning.own_code.roles import Part
-from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.runtime import torch
 
 _MOVED_BY_FORWARD = ("running_mean", "running_var", "weight_u", "weight_v", "._u", "._v")
 """The small buffers of batch and spectral normalisation, which change in training mode even if the layer is frozen."""
@@ -40,10 +40,10 @@ def watch_tensor(before: Part) -> Callable[[Part], bool]:
 
 def _is_cast_of(now: Any, original: Any) -> bool:
     """Return whether a tensor has another's values, perhaps after passing through a narrower floating-point type."""
-    torch, known = pytorch(), _checksum(now)
+    known = _checksum(now)
     narrow = (torch.float32, torch.bfloat16, torch.float16) if original.is_floating_point() else ()
     return any(_checksum(original.to(dtype).to(now.dtype)) == known for dtype in (original.dtype, *narrow))
 
 
 def _checksum(tensor: Any) -> int:
-    return zlib.crc32(tensor.cpu().contiguous().reshape(-1).view(pytorch().uint8).numpy())
+    return zlib.crc32(tensor.cpu().contiguous().reshape(-1).view(torch.uint8).numpy())

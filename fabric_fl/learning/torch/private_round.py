@@ -23,7 +23,7 @@ from fabric_fl.learning.errors import ModelError, TrainerError
 from fabric_fl.learning.own_code.examples import count_examples, examples_at
 from fabric_fl.learning.privacy.dp_sgd import DPSGD
 from fabric_fl.learning.torch.model import unwrapped
-from fabric_fl.learning.torch.runtime import pytorch, require_package
+from fabric_fl.learning.torch.runtime import require_package, torch
 from fabric_fl.learning.torch.sampling import sampled_examples
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -142,7 +142,7 @@ class PrivateRound:
             raise _loop_error("`fit` has called `job.private` twice, and each round is charged once")
         if unwrapped(model) is not self._net:
             raise _loop_error("`job.private` needs the module that `fit` is given, not a copy or a part")
-        if not isinstance(optimizer, pytorch().optim.Optimizer):
+        if not isinstance(optimizer, torch.optim.Optimizer):
             raise _loop_error(f"`job.private` needs a PyTorch optimizer, not a {type(optimizer).__name__}")
         own = set(map(id, self._net.parameters()))
         trained = [weight for group in optimizer.param_groups for weight in group["params"] if weight.requires_grad]
@@ -168,7 +168,7 @@ class PrivateRound:
 
     def _step(self, closure: Callable[[], Any] | None) -> Any:
         """Clip and add up the batch's gradients; if it ends a step, add noise and let the user's optimizer step."""
-        with pytorch().enable_grad():
+        with torch.enable_grad():
             loss = None if closure is None else closure()
         if self._rows is None:
             raise _loop_error("`fit` has taken more steps than `job.private` has batches")
@@ -194,7 +194,7 @@ class PrivateRound:
             clipped, weight.summed_grad = weight.summed_grad, None
             total = np.zeros(weight.shape) if clipped is None else clipped.cpu().double().numpy()
             (noisy,) = self._sgd.step([total], self._records)
-            weight.grad = pytorch().as_tensor(noisy).to(weight).view_as(weight)
+            weight.grad = torch.as_tensor(noisy).to(weight).view_as(weight)
 
     def _require_gradient_for_each(self, records: int) -> None:
         """Check that one backward pass has given each record of the batch one gradient, independent of the others."""
@@ -259,7 +259,7 @@ class PrivateBatches:
 
 def _batch_reader(data: Any) -> Callable[[Array], Any]:
     """Return a function that makes a batch of tensors from the examples at some indices."""
-    torch_data = pytorch().utils.data
+    torch_data = torch.utils.data
     collate = torch_data.default_collate
     if isinstance(data, torch_data.DataLoader):
         data, collate = sampled_examples(data).dataset, data.collate_fn if data.batch_sampler else collate
@@ -284,7 +284,7 @@ def _warn_of_lost_gradients(weights: Sequence[Any], names: Mapping[int, str]) ->
 
 
 def _batch_normalisations(net: Any) -> list[tuple[str, Any]]:
-    kind = pytorch().nn.modules.batchnorm._BatchNorm
+    kind = torch.nn.modules.batchnorm._BatchNorm
     return [(name, layer) for name, layer in net.named_modules() if isinstance(layer, kind)]
 
 

@@ -13,13 +13,15 @@ SITE_COLUMN = "site-column"
 NOISY_MODEL = "noisy-model"
 """With its noise, a task's models are no better than the simplest guess."""
 CHECKS = (REVEALED_UPDATE, SITE_COLUMN, NOISY_MODEL)
+CLIPPED_UPDATE = "clipped-update"
+"""The task's `quantisation` clips the update of a user's `fit`, or rounds it away. Only its name waives this check."""
 
 Accept = bool | str | Collection[str]
-"""The name of a check, or several names. True stands for all checks."""
+"""The name of a check, or several names. True stands for all of `CHECKS`."""
 
 
 def waived(accept: Accept) -> frozenset[str]:
-    """Return the names of the safety checks that a caller's `accept` argument skips; all of them for True.
+    """Return the names of the safety checks that a caller's `accept` argument skips; all of `CHECKS` for True.
 
     Raises:
         FabricFLError: A name is unknown.
@@ -27,11 +29,12 @@ def waived(accept: Accept) -> frozenset[str]:
     if not (accept and isinstance(accept, Collection)):
         return frozenset(CHECKS if accept else ())
     names = [accept] if isinstance(accept, str) else list(accept)
-    if unknown := [name for name in names if name not in CHECKS]:
+    known = (*CHECKS, CLIPPED_UPDATE)
+    if unknown := [name for name in names if name not in known]:
         raise FabricFLError(
             f"`accept` names {unknown[0]!r}, and there is no such check",
             code="FL-ARGUMENT-INVALID",
-            remedy=f"Choose among {', '.join(CHECKS)}.",
+            remedy=f"Choose among {', '.join(known)}.",
         )
     return frozenset(names)
 

@@ -35,7 +35,6 @@ from fabric_fl.learning import NoData, Trainer, TrainingTask
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.factory import trainer_for_task
-from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -430,9 +429,10 @@ class Participant:
         Args:
             task: ID of the task.
             stop: when it is set, the job ends after its current step.
-            accept: the check to waive, or a list of them; True waives both. `revealed-update` joins a masked task even
+            accept: the check to waive, or a list of them. True waives two: `revealed-update` joins a masked task even
                 if its sums, with those of other tasks, reveal an organisation's update. `noisy-model` joins or
-                continues a task with noise whose models learn nothing.
+                continues a task with noise whose models learn nothing. `clipped-update`, which True does not include,
+                sends an update of your `fit` although the task's `quantisation` clips it.
             without_noise: train without noise although the organisation has privacy budgets. No budget covers this.
             progress: show a progress bar; by default, only in a notebook.
             approval: the digest of the task description that this organisation's staff approved in the web interface.
@@ -670,6 +670,7 @@ class Participant:
         It has the organisation's name, a log for local metrics, and the record of which duplicate examples were held
         out before, so that they stay held out.
         """
+        from fabric_fl.learning.own_code.local_arrays import local_array_store
         from fabric_fl.learning.own_code.local_metrics import LocalMetrics
         from fabric_fl.learning.own_code.site import Site
 
@@ -679,7 +680,7 @@ class Participant:
             self._member.logged = newest
 
         private = self._member.private
-        local = LocalState(private / task / "local")
+        local = local_array_store(private, task)
         return Site(record.name, LocalMetrics(private, task, show), self._member.holdouts, local)
 
     def _local_metrics(self, task: Task) -> LocalMetrics | None:

@@ -92,7 +92,7 @@ def _check_public_seed(context: JobContext) -> None:
         )
     if runs_own_code(context.trainer):
         context.notify(
-            f"The seeds of {task.id} are public, so that it can be reproduced. Anyone can compute and subtract any "
+            f"The seeds of {task.id} are public, so that runs can be repeated. Anyone can compute and subtract any "
             "noise that your code draws from them. For secret seeds, pass `public_seed=False`."
         )
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 
 import numpy as np
 
+from fabric_fl._waivers import CLIPPED_UPDATE
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.aggregation.quantisation import USUAL_BOUND, USUAL_F, advice_for
 from fabric_fl.learning.datasets.convert import Array
@@ -104,4 +105,5 @@ def _plain(name: str) -> str:
 
 
 def _quantisation_error(message: str, advice: str) -> TrainerError:
-    return TrainerError(message, code="FL-TRAIN-QUANTISATION", remedy=f"{advice} Nothing was sent.")
+    anyway = f'If later rounds can make up for it, continue with `accept="{CLIPPED_UPDATE}"`.'
+    return TrainerError(message, code="FL-TRAIN-QUANTISATION", remedy=f"{advice} {anyway} Nothing was sent.")

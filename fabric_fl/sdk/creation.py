@@ -90,6 +90,10 @@ class Creator:
         if task in self._uncounted and self._create(self._uncounted[task]) is not None:
             del self._uncounted[task]
 
+    def waiting_fields(self, task: str) -> Mapping[str, Any]:
+        """Return the fields of a task that this `Creator` has postponed until the records are counted; else none."""
+        return self._uncounted[task].spec if task in self._uncounted else {}
+
     def _default_trainers(self, model: Any) -> tuple[str, ...]:
         """Return the MSP IDs of a new task's trainers, for use if its creator names none.
 

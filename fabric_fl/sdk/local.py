@@ -163,7 +163,7 @@ class LocalNetwork(Mapping[str, Participant]):
         self._notices.forget()
         shown = options.pop("progress", None)
         stop = options.pop("stop", None) or threading.Event()
-        seeds = {"public_seed": record.seed is not None and record.privacy is None}
+        seeds = {"public_seed": self._is_reproducible(task, record)}
         chosen, caller = self._options_and_callback_thread(options, record, given, held_out) if options else ({}, None)
         jobs: dict[str, Callable[[], Any]] = {}
         for name, me in self.items():
@@ -197,6 +197,12 @@ class LocalNetwork(Mapping[str, Participant]):
 
     def __repr__(self) -> str:
         return f"LocalNetwork({list(self._members)})"
+
+    def _is_reproducible(self, task: str, current: Task) -> bool:
+        """Return whether a task has a `seed` and no `privacy`. `current` is that task, or the counts before it."""
+        waiting = (me.creator.waiting_fields(task) for me in self.values())
+        fields = current.to_json() if current.id == task else next(filter(None, waiting), {})
+        return "seed" in fields and "privacy" not in fields
 
     def _options_and_callback_thread(
         self, options: dict[str, Any], task: Task, data: Mapping[str, Any], held_out: Mapping[str, Any]

@@ -230,6 +230,18 @@ def test_clipping_stops_the_job_and_the_quantisation_that_it_names_gives_the_rig
     north.create_task("wide", {"from": "clipped"}, quantisation=quantisation)
 
     assert network.train("wide", **options).model["price"].tolist() == prices.tolist()
+    assert network.train("clipped", accept="clipped-update", **options).model["price"].tolist() == [64, 0.5, 64]
+
+
+def test_local_arrays_pass_to_a_task_that_continues(network):
+    model, north = {"w": np.zeros(1), "head": np.zeros(1)}, network["North"]
+    options = {"model": model, "fit": lambda own, job: {name: own[name] + len(job.data[1]) / 10 for name in own}}
+    north.create_task("heads", fl.weights_of(model, local="head"), rounds=2, min_updates=3)
+    network.train("heads", DATA, **options)
+    north.create_task("heads-2", {"from": "heads"}, rounds=1)
+    network.train("heads-2", DATA, **options)
+
+    assert [network[name].result("heads-2").model["head"].item() for name in NAMES] == [12, 18, 30]
 
 
 def test_one_model_for_all_may_have_other_constants_than_the_creators_but_separate_ones_may_not(network):

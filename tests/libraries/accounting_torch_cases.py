@@ -71,8 +71,9 @@ def test_an_unfrozen_layer_stops_the_job_and_what_the_error_says_to_write_sends_
         lambda net, job: (step(net.bfloat16(), job), net.float()),
         lambda net, job: (net.half().float(), step(net, job)),
         lambda net, job: (net.load_state_dict(copy.deepcopy(net.state_dict()), assign=True), step(net, job)),
+        lambda net, job: (step(other := copy.deepcopy(net).bfloat16(), job), other.float())[1],
     ],
-    ids=["training mode", "double", "bfloat16 and back", "half and back", "new tensors"],
+    ids=["training mode", "double", "bfloat16 and back", "half and back", "new tensors", "a cast copy"],
 )
 def test_harmless_changes_of_a_frozen_base_are_undone(tmp_path, caplog, fit):
     own, described = pretrained(), pretrained()
@@ -84,6 +85,22 @@ def test_harmless_changes_of_a_frozen_base_are_undone(tmp_path, caplog, fit):
         for name, value in pretrained().base.state_dict().items():
             assert name.endswith("tracked") or net.base.state_dict()[name].to(value).equal(value), name
     assert not caplog.text
+
+
+def test_a_frozen_embedding_may_shorten_its_rows_and_a_tied_weight_may_not_be_untied(tmp_path):
+    net = nn.Sequential(nn.Embedding.from_pretrained(X.clone(), max_norm=0.1), nn.Linear(4, 4), nn.Linear(4, 4))
+    net[2].weight = net[1].weight
+    task, data = OwnTask(tmp_path, net), (torch.arange(24), DATA[1])
+
+    def fit(net, job):
+        net(job.data[0])
+        if job.round == 2:
+            net[2].weight = nn.Parameter(net[2].weight.detach().clone())
+        net[2].weight.data += 1
+
+    with pytest.raises(TrainerError, match=r"has changed 2\.weight"):
+        task.rounds(2, data, model=net, fit=fit)
+    assert net[0].weight.equal(X)
 
 
 def test_a_cast_does_not_hide_a_change(tmp_path):
@@ -119,8 +136,9 @@ def test_the_old_memory_of_a_base_that_fit_has_cast_is_released(tmp_path):
         lambda net: copy.deepcopy(nn.DataParallel(net).state_dict()),
         lambda net: {"head.bias": net.head.bias.detach().numpy().copy()},
         lambda net: [value.numpy().copy() for value in net.state_dict().values()],
+        lambda net: copy.deepcopy(net.state_dict()).values(),
     ],
-    ids=["state_dict", "of a wrapper", "a part", "list"],
+    ids=["state_dict", "of a wrapper", "a part", "list", "values"],
 )
 def test_the_returned_weights_of_the_best_epoch_are_sent(tmp_path, caplog, form):
     def fit(net, job):

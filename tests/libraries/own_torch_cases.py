@@ -1,4 +1,4 @@
-"""Own code with PyTorch. `tests/integration/test_libraries.py` runs this where PyTorch is installed."""
+"""Own code with PyTorch."""
 
 import copy
 import runpy

@@ -2,6 +2,7 @@
 
 import copy
 import runpy
+from functools import partial
 
 import numpy as np
 import pytest
@@ -190,9 +191,20 @@ def earlier_weights(net, job):
     return first
 
 
-def in_evaluation_mode(net, job):
+def with_loss(loss):
+    def fit(net, job):
+        optimizer, batches = start(net, job)
+        for x, y in batches:
+            loss(net(x), y).backward()
+            optimizer.step()
+
+    return fit
+
+
+def pass_without_backward(net, job):
     optimizer, batches = start(net, job)
-    run(net, optimizer, ((net.eval(), batch)[1] for batch in batches))
+    net(X)
+    run(net, optimizer, batches)
 
 
 @pytest.mark.parametrize(
@@ -205,6 +217,9 @@ def in_evaluation_mode(net, job):
         (change_afterwards, "has changed 2.bias without the noise"),
         (two_backward_passes, "called `backward` twice"),
         (records_twice, "gradients for 60 records"),
+        (with_loss(nn.CrossEntropyLoss(torch.tensor([1.0, 9.0]))), "one record rescales all others"),
+        (with_loss(lambda outputs, y: nn.functional.nll_loss(outputs, y, None, None, 1)), "one record rescales"),
+        (pass_without_backward, "Opacus has no gradient of 0.weight"),
         (skipped_batch, "without a step"),
         (early_end, "has taken 1 of the 2 steps"),
         (earlier_weights, "has changed 0.weight without the noise"),
@@ -222,6 +237,33 @@ def test_a_wrong_loop_is_stopped_and_the_corrected_one_trains_the_same_module(tm
         task.update((X, Y), model=net, fit=wrong)
 
     assert task.update((X, Y), model=net, fit=fit).delta.flat().all()
+
+
+def test_class_weights_work_with_the_plain_mean_of_the_records(tmp_path):
+    weighted = nn.CrossEntropyLoss(torch.tensor([1.0, 9.0]), reduction="none")
+
+    assert (
+        private_task(tmp_path)
+        .update((X, Y), model=network, fit=with_loss(lambda *both: weighted(*both).mean()))
+        .delta.flat()
+        .all()
+    )
+
+
+@pytest.mark.parametrize("kind", [partial(torch.optim.SGD, lr=0.1, momentum=0.9), torch.optim.Adagrad])
+def test_an_optimizer_may_keep_its_state_between_rounds_unless_it_has_stepped_without_noise(tmp_path, kind):
+    task, net = private_task(tmp_path), network()
+    optimizer = kind(net[2].parameters())
+
+    def reusing(net, job):
+        run(net, *job.private(net, optimizer, job.data))
+        assert not isinstance(net[0].weight.grad_sample, list)  # They would pile up.
+
+    task.rounds(2, (X, Y), model=net, fit=reusing)
+    run(net, optimizer, [(X, Y)])
+
+    with pytest.raises(TrainerError, match="has taken steps without"):
+        task.update((X, Y), model=net, fit=reusing)
 
 
 def test_a_task_without_privacy_rejects_the_call(tmp_path):

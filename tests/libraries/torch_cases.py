@@ -1,4 +1,4 @@
-"""PyTorch in tasks. `tests/integration/test_libraries.py` runs this file where PyTorch is installed."""
+"""PyTorch in tasks."""
 
 import copy
 import dataclasses

@@ -1,4 +1,4 @@
-"""Common features of PyTorch scripts. `tests/integration/test_libraries.py` runs this if PyTorch is installed."""
+"""Common features of PyTorch scripts."""
 
 import copy
 import json

@@ -1,4 +1,4 @@
-"""The check that compares training steps, with PyTorch. `tests/integration/test_libraries.py` runs this file."""
+"""The check that compares training steps, with PyTorch."""
 
 import logging
 

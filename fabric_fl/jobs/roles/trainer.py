@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from typing import TYPE_CHECKING, Protocol
 
-from fabric_fl._waivers import NOISY_MODEL, how_to_waive, waived
+from fabric_fl._waivers import CLIPPED_UPDATE, NOISY_MODEL, how_to_waive, waived
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
@@ -31,7 +31,7 @@ from fabric_fl.learning.trainer_checks import (
 )
 from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.hashes import update_commitment
-from fl_chaincode.records import Round
+from fl_chaincode.records import Round, Task
 from fl_chaincode.specification import SCAFFOLD
 
 if TYPE_CHECKING:
@@ -78,6 +78,7 @@ class TrainerRole:
         self._awaited: tuple[int, ModelBlob] | None = None
         self._selection = _example_filter(context)
         _inherit_own_layers(context)
+        _inherit_local_arrays(context)
         self._scaffold = _scaffold(context)
         self._masked = MaskedRole(context, publisher, self._train_locally, self._scaffold)
         role = kind_of(context.task.model.kind).role
@@ -404,7 +405,8 @@ class TrainerRole:
         result = train_and_validate(context.trainer, training, model, context.seeds.training(j, number))
         if not kind_of(training.kind).adapter:  # The totals of an analysis can be zero.
             require_change(context.trainer, training, result)
-        if organisation := getattr(context.trainer, "own_code_of", None):
+        organisation = getattr(context.trainer, "own_code_of", None)
+        if organisation and CLIPPED_UPDATE not in waived(context.options.accept):
             require_representable(context.task, j, model, result.delta, f"`fit` of {organisation}", self._holdout_loss)
         context.done("trained", number)
         return result
@@ -477,14 +479,32 @@ def _scaffold(context: JobContext) -> Scaffold | None:
 
 def _inherit_own_layers(context: JobContext) -> None:
     """Copy the organisation's personalised layers from the earlier task whose model this task starts from, if any."""
-    known = [] if context.task.own is None else tasks_with_own_layers(context.private)
-    for name in () if context.task.id in known else known:
+    if context.task.own is not None and (source := _source_among(context, tasks_with_own_layers(context.private))):
+        inherit_own_layers(context.task, context.models.read(0), *source, context.private)
+
+
+def _inherit_local_arrays(context: JobContext) -> None:
+    """Copy the arrays that `weights_of` declares local from the earlier task whose model this task starts from."""
+    if not kind_of(context.task.model.kind).own_code:
+        return
+    from fabric_fl.learning.own_code.local_arrays import inherit_local_arrays, tasks_with_local_arrays
+
+    if source := _source_among(context, tasks_with_local_arrays(context.private)):
+        inherit_local_arrays(context.task, *source, context.private)
+
+
+def _source_among(context: JobContext, tasks: list[str]) -> tuple[Task, int] | None:
+    """Return which of these tasks has committed this task's initial model, and that model's number.
+
+    Return None if none has, or if this task is among them, and so has its own state already.
+    """
+    for name in () if context.task.id in tasks else tasks:
         earlier = context.ledger.find_task(name)
         models = () if earlier is None else context.ledger.models(name)
         numbers = [model.j for model in models if model.j and model.digest == context.task.model.initial]
         if earlier is not None and numbers:
-            inherit_own_layers(context.task, context.models.read(0), earlier, numbers[-1], context.private)
-            return
+            return earlier, numbers[-1]
+    return None
 
 
 def _example_filter(context: JobContext) -> ExampleFilter | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import zlib
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
@@ -11,7 +12,9 @@ import numpy as np
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError, TrainerError
 from fabric_fl.learning.own_code.arrays import as_array
-from fabric_fl.learning.own_code.roles import Part, Role
+from fabric_fl.learning.own_code.roles import Part, Role, first_places
+
+logger = logging.getLogger(__name__)
 
 Watch = Callable[[Part], Callable[[Part], bool]]
 """Takes an array before `fit`, and returns a function that takes it afterwards and says whether it has changed."""
@@ -69,6 +72,7 @@ class Account:
     def __init__(self, checksums: str, caller: str) -> None:
         self._checksums, self._caller = checksums, caller
         self.changed_local: set[int] = set()
+        self._counters: set[int] = set()
 
     @contextmanager
     def around_fit(
@@ -85,14 +89,10 @@ class Account:
         Raises:
             TrainerError: Another array has changed.
         """
-        before = dict(enumerate(parts()))
-        unlike = {
-            id(part)
-            for part in unlike_the_creators(
-                list(before.values()), self._checksums, () if on_unlike is None else (Role.INTEGER, Role.VOCABULARY)
-            )
-        }
-        watches = {place: watch(part) for place, part in before.items() if self._is_watched(part)}
+        before = list(parts())
+        compared = () if on_unlike is None else (Role.INTEGER, Role.VOCABULARY)
+        unlike = set(map(id, unlike_the_creators(before, self._checksums, compared)))
+        watches = {place: watch(part) for place, part in enumerate(before) if self._is_watched(place, part)}
         counts = {place: _copy_of_counts(before[place]) for place in watches}
         try:
             yield
@@ -100,15 +100,24 @@ class Account:
             after = parts()
             changed = {place for place, has_changed in watches.items() if has_changed(after[place])}
         self.changed_local |= {place for place in changed if after[place].role is Role.LOCAL}
-        unaccounted = sorted(changed - self.changed_local)
-        if lost := [after[place] for place in unaccounted if not _has_counted(counts[place], after[place])]:
-            raise _lost_change_error(self._caller, lost)
-        constant = [part for place, part in before.items() if id(part) in unlike and place not in changed]
+        counters = {place for place in changed if _has_counted(counts[place], after[place])}
+        if lost := sorted(changed - self.changed_local - counters | _untied(before, after)):
+            raise _lost_change_error(self._caller, [after[place] for place in lost])
+        constant = [part for place, part in enumerate(before) if id(part) in unlike and place not in changed]
         if constant and on_unlike is not None:
             on_unlike(constant[0])
+        if counters:
+            self._counters |= counters
+            logger.warning(
+                "%s has changed the integers of %s as a counter does, so they stay in your organisation. If that is "
+                "intended, `weights_of(model, local=…)` says so",
+                self._caller,
+                names_of([after[place] for place in sorted(counters)]),
+            )
 
-    def _is_watched(self, part: Part) -> bool:
-        return part.role in (Role.FROZEN, Role.LOCAL) or (part.is_compared and bool(self._checksums))
+    def _is_watched(self, place: int, part: Part) -> bool:
+        is_compared = part.is_compared and bool(self._checksums) and place not in self._counters
+        return is_compared or part.role in (Role.FROZEN, Role.LOCAL)
 
 
 def unlike_error(part: Part) -> ModelError:
@@ -147,9 +156,22 @@ def _has_counted(before: Array | None, part: Part) -> bool:
     return before.dtype == np.uint32 or bool((as_array(part.value) >= before).all())
 
 
+def _untied(before: Sequence[Part], after: Sequence[Part]) -> set[int]:
+    """Return the positions of the tied weights that no longer have the values of their first name."""
+    first = first_places(before)
+    pairs = ((place, after[first[id(part.value)]]) for place, part in enumerate(before) if part.role is Role.TIED)
+    return {
+        place
+        for place, other in pairs
+        if after[place].value is not other.value and short_checksum(after[place]) != short_checksum(other)
+    }
+
+
 def _lost_change_error(caller: str, lost: Sequence[Part]) -> TrainerError:
     if lost[0].role is Role.VOCABULARY:
         remedy = "Adapt the layer before the task is created, to the same words in all organisations."
+    elif lost[0].role is Role.TIED:
+        remedy = "It is a second name of another weight. Keep the two tied, or untie them before the task is created."
     else:
         patterns = str(_patterns_for(lost)).replace("'", '"')
         remedy = (

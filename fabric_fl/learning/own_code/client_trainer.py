@@ -112,8 +112,8 @@ class ClientTrainer(OwnCodeTrainer):
         for place, unsent in self._unsent.items():
             if place in self._architecture.local:
                 role = Role.LOCAL
-            else:  # Any other array of floats is the second name of a weight, or the state of a metric.
-                role = Role.INTEGER if unsent.tied_to is None and parameters[place].dtype.kind != "f" else Role.TIED
+            else:  # Any other array is the second name of a weight, or a metric's state. Both are ignored.
+                role = Role.INTEGER if unsent.tied_to is None and parameters[place].dtype.kind != "f" else Role.METRIC
             parts[place] = Part(f"{place}", parameters[place], role)
         return parts
 

@@ -25,7 +25,7 @@ from fabric_fl.learning.own_code.roles import Part
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.own_code.weights import Fit, Weights
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, seeded
-from fabric_fl.learning.torch.private_round import require_opacus
+from fabric_fl.learning.torch.private_checks import require_opacus
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task
 
@@ -166,23 +166,24 @@ class FitTrainer(OwnCodeTrainer):
         return values
 
     def _on_unlike(self, part: Part) -> None:
-        """Stop, because a constant array differs from the creator's; only warn if the function `model` has drawn it.
+        """Stop, because a constant array differs from the creator's; only warn if it follows from the seed.
 
-        That function runs with the same seed everywhere, so all organisations that use it agree.
+        A function that builds the model runs with the same seed everywhere, so all organisations that use it agree.
         """
         assert self._weights is not None
-        if is_builder(self._model):
-            with seeded(1):
-                again = weights_in(self._model())
-            place = [own.name for own in self._weights.parts].index(part.name)
-            if short_checksum(again.parts[place]) != short_checksum(part):
-                logger.warning(
-                    "your model's %s is random, and differs from that of the task's creator. The organisations agree "
-                    "on it only if all pass the same function as `model`",
-                    part.name,
-                )
-                return
-        raise unlike_error(part)
+        place = [own.name for own in self._weights.parts].index(part.name)
+
+        def built_with(seed: int) -> str:
+            with seeded(seed):
+                return short_checksum(weights_in(self._model()).parts[place])
+
+        if not (is_builder(self._model) and built_with(0) == short_checksum(part) != built_with(1)):
+            raise unlike_error(part)
+        logger.warning(
+            "your model's %s is random, and differs from that of the task's creator. The organisations agree on it "
+            "only if all pass the same function as `model`",
+            part.name,
+        )
 
     def _call_fit(self, model: Any, job: Job) -> object:
         """Call the user's `fit`, and warn once if a fraction is held out but `fit` did not read `job.data`."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from io import BytesIO
+from pathlib import Path
 
 import numpy as np
 
@@ -13,6 +14,7 @@ from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.roles import Part
 from fabric_fl.learning.own_code.weights import without_index
+from fl_chaincode.records import Task
 
 
 class LocalArrays:
@@ -40,6 +42,24 @@ class LocalArrays:
         """Store, for the round of model `number`, the arrays that have changed, now or before a restart."""
         if self._state is not None and (places := sorted({*changed, *self.stored()})):
             self._state.save(number, Tensors.in_order((f"{place}", _packed(parts[place])) for place in places))
+
+
+def local_array_store(private: Path, task: str) -> LocalState:
+    """Return the store, in the private folder, of the organisation's local arrays for a task."""
+    return LocalState(private / task / "local")
+
+
+def tasks_with_local_arrays(private: Path) -> list[str]:
+    """Return the IDs of the tasks for which the private folder holds local arrays."""
+    return sorted({path.parents[1].name for path in private.glob("*/local/*.safetensors")})
+
+
+def inherit_local_arrays(task: Task, earlier: Task, number: int, private: Path) -> None:
+    """Begin a task with the local arrays of model `number` of an earlier task, or else its newest, if they fit."""
+    state = local_array_store(private, earlier.id)
+    stored = state.newest(before=number + 1) or state.newest()
+    if stored is not None and task.model.architecture == earlier.model.architecture:
+        local_array_store(private, task.id).save(0, stored[1])
 
 
 def _packed(part: Part) -> Array:

@@ -62,12 +62,17 @@ def is_running_statistic(name: str) -> bool:
     return any(word in name for word in _STATISTICS)
 
 
+def first_places(parts: Sequence[Part]) -> dict[int, int]:
+    """Return the first position of each tensor by its `id`. A tied weight has further ones."""
+    return {id(part.value): place for place, part in reversed(list(enumerate(parts)))}
+
+
 def matching(parts: Sequence[Part], pattern: str) -> list[int]:
     """Return the positions of the arrays that a pattern selects. `#3` selects the array at position 3.
 
     The second name of a tied weight stands for the first. A counter is selected only by its whole name.
     """
-    first = {id(part.value): place for place, part in reversed(list(enumerate(parts)))}
+    first = first_places(parts)
     return [
         first[id(part.value)] if part.role is Role.TIED else place
         for place, part in enumerate(parts)

@@ -17,7 +17,8 @@ from fabric_fl.learning.own_code.weights import Fit, Weights
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
 from fabric_fl.learning.torch.frozen import watch_tensor
 from fabric_fl.learning.torch.model import require_module, unwrapped
-from fabric_fl.learning.torch.private_round import PrivateRound, layer_obstacle
+from fabric_fl.learning.torch.private_checks import layer_obstacle
+from fabric_fl.learning.torch.private_round import PrivateRound
 from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -79,7 +80,7 @@ class TorchWeights(Weights):
 
     def watch(self, part: Part) -> Callable[[Part], bool]:
         """Return a function that says whether `fit` has changed this tensor, and that undoes harmless changes."""
-        return super().watch(part) if part.role is Role.LOCAL else watch_tensor(part)
+        return super().watch(part) if part.role is Role.LOCAL else watch_tensor(self._net, part)
 
     def noise_obstacle(self) -> str:
         """Return why `job.private` cannot train this module with differential privacy; "" if it can."""

@@ -7,12 +7,13 @@ import gc
 import logging
 import math
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, ValuesView
 from typing import Any
 
 from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.returned import IgnoredWeightsCheck, is_list_like
+from fabric_fl.learning.torch.frozen import is_cast_of
 from fabric_fl.learning.torch.model import unwrapped
 from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
@@ -168,6 +169,7 @@ class OwnLoop:
 
         with register_optimizer_step_pre_hook(note):
             returned = self._fit(net, job)
+        returned = list(returned) if isinstance(returned, ValuesView) else returned
         if not is_first and not self._is_checked:
             self._forget_recreated_optimizers(stepped)
         if isinstance(returned, torch.nn.Module) and returned is not net:
@@ -177,7 +179,7 @@ class OwnLoop:
         elif state := _as_state_dict(net, returned):
             if penalty is not None:
                 penalty.note_copy()
-            unwrapped(net).load_state_dict(state, strict=False)
+            _load(unwrapped(net), state, strict=False)
         else:
             self._ignored.note(returned, [part for part in net.parameters() if part.requires_grad], torch.nn.Module)
 
@@ -233,13 +235,22 @@ def _as_state_dict(net: Any, returned: Any) -> dict[str, Any]:
     return state
 
 
+def _load(net: Any, state: dict[str, Any], *, strict: bool) -> None:
+    """Load returned weights into the module, but keep its frozen ones exact if `fit` has only cast them."""
+    for name, own in net.state_dict(keep_vars=True).items():
+        is_frozen = isinstance(own, torch.nn.Parameter) and not own.requires_grad
+        if is_frozen and name in state and is_cast_of(state[name].detach(), own.detach()):
+            state[name] = own
+    net.load_state_dict(state, strict=strict)
+
+
 def _take_weights(net: Any, returned: Any) -> None:
     """Copy into `net` the weights of the module that the user's `fit` returned, such as a copy of its best epoch."""
     own = {part.data_ptr() for part in net.parameters()}
     if any(part.data_ptr() in own for part in returned.parameters()):  # It is a wrapper, such as DataParallel.
         return
     try:
-        net.load_state_dict(returned.state_dict())
+        _load(net, returned.state_dict(), strict=True)
     except RuntimeError as error:
         raise TrainerError(
             f"`fit` has returned a {type(returned).__name__} with other weights than the task's module",

@@ -13,14 +13,14 @@ _MOVED_BY_FORWARD = ("running_mean", "running_var", "weight_u", "weight_v", "._u
 """The small buffers of batch and spectral normalisation, which change in training mode even if the layer is frozen."""
 
 
-def watch_tensor(before: Part) -> Callable[[Part], bool]:
-    """Return a function that takes a frozen tensor after `fit`, and says whether `fit` has changed its values.
+def watch_tensor(net: Any, before: Part) -> Callable[[Part], bool]:
+    """Return a function that takes one of a module's frozen tensors after `fit`, and says whether it has changed.
 
-    That function undoes two harmless changes: those of a frozen normalisation in training mode, and the rounding when
-    `fit` casts the module to another type. For the second it needs no copy: casting and moving give a tensor new
-    memory, and the old one is kept until `fit` has ended.
+    That function undoes two harmless changes: what a frozen layer that normalises does to itself in a forward pass,
+    and the rounding when `fit` casts the module to another type. For the second it needs no copy: casting and moving
+    give a tensor new memory, and the old one is kept until `fit` has ended.
     """
-    is_moved_by_forward = before.name.endswith(_MOVED_BY_FORWARD)
+    is_moved_by_forward = before.name.endswith(_MOVED_BY_FORWARD) or _has_max_norm(net, before.name)
     original = before.value.detach().clone() if is_moved_by_forward else before.value.detach()
     known = _checksum(original)
 
@@ -30,7 +30,7 @@ def watch_tensor(before: Part) -> Callable[[Part], bool]:
             return True
         if (now.data_ptr(), now.device, now.dtype) == (original.data_ptr(), original.device, original.dtype):
             return False
-        if not (is_moved_by_forward or _is_cast_of(now, original)):
+        if not (is_moved_by_forward or is_cast_of(now, original)):
             return True
         now.copy_(original)
         return False
@@ -38,11 +38,19 @@ def watch_tensor(before: Part) -> Callable[[Part], bool]:
     return has_changed
 
 
-def _is_cast_of(now: Any, original: Any) -> bool:
+def is_cast_of(now: Any, original: Any) -> bool:
     """Return whether a tensor has another's values, perhaps after passing through a narrower floating-point type."""
     known = _checksum(now)
     narrow = (torch.float32, torch.bfloat16, torch.float16) if original.is_floating_point() else ()
     return any(_checksum(original.to(dtype).to(now.dtype)) == known for dtype in (original.dtype, *narrow))
+
+
+def _has_max_norm(net: Any, name: str) -> bool:
+    """Return whether a tensor is the table of an embedding that shortens the rows which it looks up."""
+    try:
+        return getattr(net.get_submodule(name.rpartition(".")[0]), "max_norm", None) is not None
+    except AttributeError:  # A module may give its tensors other names than their attributes.
+        return False
 
 
 def _checksum(tensor: Any) -> int:

@@ -3,7 +3,8 @@
 Opacus computes and clips each record's gradient. The batches and the noise are those of `privacy/dp_sgd.py`, which
 draws them from the operating system. The user's optimizer sees only noisy gradients, so it may be any.
 
-The checks catch mistakes. They cannot see a loss that mixes the records of a batch, or other data in a batch's place.
+The checks catch mistakes. They cannot see every loss that mixes the records of a batch, decisions that follow from the
+training loss, or other data in a batch's place.
 """
 
 from __future__ import annotations
@@ -19,11 +20,17 @@ from typing import Any, Self
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.errors import ModelError, TrainerError
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.own_code.examples import count_examples, examples_at
 from fabric_fl.learning.privacy.dp_sgd import DPSGD
 from fabric_fl.learning.torch.model import unwrapped
-from fabric_fl.learning.torch.runtime import require_package, torch
+from fabric_fl.learning.torch.private_checks import (
+    batch_normalisations,
+    note_private_state,
+    rejecting_weighted_means,
+    require_private_state,
+)
+from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.torch.sampling import sampled_examples
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -36,42 +43,6 @@ _LOOP = (
     "Write `optimizer, batches = job.private(net, optimizer, job.data)` once in `fit`. For each of these batches, call "
     "`backward` once and then `optimizer.step()`, and change no weight in any other way. Nothing was sent."
 )
-
-
-def layer_obstacle(net: Any) -> str:
-    """Return why a layer of a module would mix the records of a batch, even when it is frozen; "" if none would."""
-    for name, layer in _batch_normalisations(net):
-        if layer.running_mean is None:
-            return f"the layer {name} normalises by the batch, which mixes its records. Replace it by GroupNorm"
-    return ""
-
-
-def require_opacus(net: Any) -> None:
-    """Check that Opacus is installed, and can compute each record's gradient in this module.
-
-    Raises:
-        LearningUnavailableError: Opacus is not installed.
-        ModelError: Opacus does not support a layer, or a trained weight has fewer than 32 bits.
-    """
-    require_package("opacus", "Opacus, which `job.private` needs,")
-    from opacus.validators import ModuleValidator
-
-    for name, layer in unwrapped(net).named_modules():
-        trained = [weight for weight in layer.parameters(recurse=False) if weight.requires_grad]
-        validate = ModuleValidator.VALIDATORS.get(type(layer))
-        if trained and validate is not None and validate(layer):
-            raise ModelError(
-                f"Opacus cannot compute each record's gradient in the layer {name}, a {type(layer).__name__}",
-                code="FL-PRIVACY-TRAINER",
-                remedy="All organisations and the creator use the module that `opacus.validators.ModuleValidator.fix` "
-                "returns.",
-            )
-        if any(weight.element_size() < 4 for weight in trained):
-            raise ModelError(
-                f"the layer {name} has fewer than 32 bits, in which gradients cannot be clipped exactly",
-                code="FL-PRIVACY-TRAINER",
-                remedy="Keep the trained weights in float32. Frozen ones may have any type.",
-            )
 
 
 class PrivateRound:
@@ -120,9 +91,13 @@ class PrivateRound:
         from opacus.optimizers import DPOptimizer
 
         self._require_arguments(model, optimizer, data)
+        require_private_state(optimizer)
+        self._resources.callback(note_private_state, optimizer)
         self._resources.enter_context(warnings.catch_warnings())
         warnings.filterwarnings("ignore", "Full backward hook is firing")  # Opacus needs only the outputs' gradients.
+        self._resources.callback(_forget_activations, self._net)
         self._resources.callback(GradSampleModule(self._net, strict=False).to_standard_module)
+        self._resources.enter_context(rejecting_weighted_means(lambda: self._rows is not None))
         self._resources.enter_context(optimizer.register_step_pre_hook(self._require_own_step))
         self._optimizer = DPOptimizer(
             optimizer,
@@ -133,7 +108,7 @@ class PrivateRound:
         # A learning rate schedule needs `step` to be a method of the optimizer itself.
         self._optimizer.step = MethodType(lambda _, closure=None: self._step(closure), self._optimizer)
         # This number must not depend on the sample, because a learning rate schedule may count the batches.
-        at_once = max(self._batch_size, GRADIENT_BYTES // sum(weight.nbytes for weight in self._optimizer.params))
+        at_once = max(self._batch_size, GRADIENT_BYTES // sum(weight.nbytes for weight in self._trainable()))
         parts = math.ceil(self._records / self._sgd.batches / at_once)
         return self._optimizer, PrivateBatches(self._batches(_batch_reader(data), parts), self._steps * parts)
 
@@ -160,7 +135,7 @@ class PrivateRound:
         for _ in range(self._steps):
             for part, rows in enumerate(np.array_split(self._sgd.poisson_sample(self._records), parts), 1):
                 self._rows, self._ends_step = rows, part == parts
-                for weight in self._optimizer.params:
+                for weight in self._trainable():
                     weight.grad = weight.grad_sample = None
                 yield read(rows if len(rows) else np.zeros(1, np.intp))
                 if self._rows is not None:
@@ -198,7 +173,7 @@ class PrivateRound:
 
     def _require_gradient_for_each(self, records: int) -> None:
         """Check that one backward pass has given each record of the batch one gradient, independent of the others."""
-        if mixing := [name for name, layer in _batch_normalisations(self._net) if layer.training]:
+        if mixing := [name for name, layer in batch_normalisations(self._net) if layer.training]:
             raise TrainerError(
                 f"the frozen layer {mixing[0]} is in training mode, in which it mixes the records of a batch",
                 remedy="Leave out `net.train()`: `fit` gets the module in the right mode. Nothing was sent.",
@@ -228,6 +203,10 @@ class PrivateRound:
         if not self._is_compared:
             self._is_compared = True
             _warn_of_lost_gradients(weights, names)
+
+    def _trainable(self) -> list[Any]:
+        """Return the weights for which Opacus keeps each record's gradient, also if the optimizer lacks them."""
+        return [weight for weight in self._net.parameters() if weight.requires_grad]
 
     def _require_own_step(self, *_: Any) -> None:
         if not self._is_stepping:
@@ -271,6 +250,14 @@ def _batch_reader(data: Any) -> Callable[[Array], Any]:
     return lambda rows: collate([data[row] for row in rows.tolist()])
 
 
+def _forget_activations(net: Any) -> None:
+    """Delete the inputs that Opacus has kept in the layers for a backward pass that never came."""
+    for layer in net.modules():
+        if isinstance(vars(layer).get("activations"), list):
+            del layer.activations
+            vars(layer).pop("max_batch_len", None)
+
+
 def _warn_of_lost_gradients(weights: Sequence[Any], names: Mapping[int, str]) -> None:
     """Warn if the loss has a term that belongs to no record, such as a penalty on the weights, which Opacus omits."""
     gradients = [(weight, weight.grad.to_dense()) for weight in weights if weight.grad is not None]
@@ -281,11 +268,6 @@ def _warn_of_lost_gradients(weights: Sequence[Any], names: Mapping[int, str]) ->
             "to the optimizer, as `weight_decay`; gradients are clipped already",
             names[id(lost[0])],
         )
-
-
-def _batch_normalisations(net: Any) -> list[tuple[str, Any]]:
-    kind = torch.nn.modules.batchnorm._BatchNorm
-    return [(name, layer) for name, layer in net.named_modules() if isinstance(layer, kind)]
 
 
 def _is_same(now: Any, expected: Any) -> bool:

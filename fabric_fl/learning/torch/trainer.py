@@ -484,7 +484,7 @@ def _keeping_unsent_weights(module: TaskModule) -> Iterator[None]:
             if torch.is_tensor(tensor) and tensor.is_floating_point() and id(tensor) not in sent
         }
 
-    watches = {name: watch_tensor(part) for name, part in unsent().items()}
+    watches = {name: watch_tensor(module.net, part) for name, part in unsent().items()}
     try:
         yield
     finally:

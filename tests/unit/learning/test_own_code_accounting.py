@@ -46,6 +46,15 @@ def test_counters_may_differ_and_change(tmp_path, before, after):
     assert task.update(model=model_with(seen=before), fit=setting(seen=after), **ONE).delta.flat().tolist() == [-1, -1]
 
 
+def test_a_tally_is_reported_once_and_may_then_fall(tmp_path, caplog):
+    def fit(model, job):
+        return setting(tally=[job.round, 9 - job.round])(model, job)
+
+    OwnTask(tmp_path, model_with(tally=[0, 0])).rounds(3, model=model_with(tally=[0, 0]), fit=fit, **ONE)
+
+    assert caplog.text.count("integers of tally as a counter does") == 1
+
+
 @pytest.mark.parametrize(("before", "after"), [([0, 1], [1, 0]), ([False, True], [True, True]), ([0, 1], [0, 1, 2])])
 def test_any_other_integer_array_must_not_change_unless_it_is_local(tmp_path, before, after):
     model = model_with(order=before)
@@ -74,6 +83,8 @@ def test_a_constant_integer_array_must_be_the_creators_in_any_integer_type(tmp_p
 
 def test_a_function_draws_the_same_constants_everywhere_so_they_may_differ_from_the_creators(tmp_path, caplog):
     drawn, task = [], OwnTask(tmp_path, model_with(order=np.arange(30)))
+    with pytest.raises(ModelError, match="order differs"):
+        task.update(model=lambda: model_with(order=np.random.default_rng().permutation(30)), fit=setting(), **ONE)
 
     def fit(model, job):
         drawn.append(model["order"].tolist())

@@ -571,9 +571,11 @@ def test_space_separated_row_with_a_missing_cell_is_rejected(tmp_path, schema):
     assert problem.text.startswith("row 3 has more or fewer cells than the header")
 
 
-FILES = sorted((Path(__file__).parents[2] / "tables").glob("*/*.expected.json"))
+SHARED = Path(__file__).parents[4] / "shared" / "tables"
+FILES = sorted(SHARED.glob("*/*.expected.json"))
 
 
+@pytest.mark.skipif(not FILES, reason="there are no tables in ../shared")
 @pytest.mark.parametrize("expected", FILES, ids=lambda path: path.name)
 @pytest.mark.parametrize("kind", ["", ".xls", ".ods"])
 def test_sample_tables_give_their_expected_records(tmp_path, expected, kind):

@@ -12,6 +12,7 @@ from fabric_fl.blobs.errors import (
     StoreUnknownError,
     StoreWaitError,
 )
+from fabric_fl.blobs.progress import Progress
 from fabric_fl.blobs.reader import BlobReader
 from fabric_fl.blobs.store import BlobStore, StoredBlob
 
@@ -24,6 +25,7 @@ __all__ = [
     "BlobStoreError",
     "BlobUnavailableError",
     "BlobUnreachableError",
+    "Progress",
     "StoreDriverError",
     "StoreFullError",
     "StoreUnknownError",

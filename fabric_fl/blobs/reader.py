@@ -15,6 +15,7 @@ from fabric_fl.blobs.errors import (
     BlobUnreachableError,
     StoreDriverError,
 )
+from fabric_fl.blobs.progress import Progress
 from fabric_fl.blobs.store import BlobStore
 
 _READ_ERRORS = (BlobMissingError, BlobCorruptError, BlobUnreachableError)
@@ -72,6 +73,10 @@ class BlobReader:
         raise BlobUnavailableError(
             *(digest, reasons, details), away=away, unknown=self.unknown(sources), remedy=next(iter(remedies), None)
         )
+
+    def progress(self, digest: str) -> Progress | None:
+        """Return how far another thread's `fetch` of a blob has come; None if no download of it is running."""
+        return next((download for download in self._own.downloads() if download.digest == digest), None)
 
     def unknown(self, organisations: Iterable[str]) -> tuple[str, ...]:
         """Return the MSP IDs, among those given, of other organisations whose blob store is not configured."""

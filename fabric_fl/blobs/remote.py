@@ -34,6 +34,7 @@ from fabric_fl.blobs.errors import (
     StoreWaitError,
 )
 from fabric_fl.blobs.local import CHUNK, Directory, file_chunks
+from fabric_fl.blobs.progress import Meter
 from hlf.osutil import http_client
 
 _TIMEOUT_S = 10.0
@@ -73,6 +74,7 @@ class Remote:
         self._backoff_until = 0.0
         self._silence = ""  # the timeout that caused the current backoff
         self._pending_uploads: dict[str, Path] = {}  # local copies that are not uploaded yet
+        self.uploading = Meter()
 
     def __str__(self) -> str:
         return self._url.rpartition("@")[2]  # a URL may carry a password
@@ -259,7 +261,11 @@ class Remote:
 
     def _upload_file(self, digest: str, source: Path, size: int) -> None:
         """Upload a local file as a blob, and remove its digest from the pending uploads."""
-        self._write(lambda filesystem, path: self._put(filesystem, source, path), digest, size)
+        self.uploading.start(digest, size)
+        try:
+            self._write(lambda filesystem, path: self._put(filesystem, source, path), digest, size)
+        finally:
+            self.uploading.end(digest)
         self._pending_uploads.pop(digest, None)
 
     def _put(self, filesystem: Any, source: Path, path: str) -> None:

@@ -13,6 +13,7 @@ from fabric_fl.aggregation.files import Fingerprint, file_digest, open_blob
 from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.blobs.errors import BlobStoreError
 from fabric_fl.blobs.local import Directory, file_chunks
+from fabric_fl.blobs.progress import Meter, Progress
 
 if TYPE_CHECKING:
     from fabric_fl.blobs.remote import Remote
@@ -49,6 +50,7 @@ class BlobStore:
     def __init__(
         self, url: str | Path, *, cache: Path | None = None, scratch: Path | None = None, **options: Any
     ) -> None:
+        self._downloads = Meter()
         local = _LOCAL.fullmatch(str(url))
         if local or "://" not in str(url):
             root = Path(local[1] if local else url)
@@ -225,7 +227,24 @@ class BlobStore:
             BlobUnreachableError: The source does not answer.
             StoreFullError: This store is full.
         """
-        self._place.receive(_require_digest(digest), other._place.chunks(digest, size), durable=durable)
+        self._downloads.start(_require_digest(digest), size)
+        try:
+            chunks = self._downloads.counted(digest, other._place.chunks(digest, size))
+            self._place.receive(digest, chunks, durable=durable)
+        finally:
+            self._downloads.end(digest)
+
+    def downloads(self) -> tuple[Progress, ...]:
+        """Return the progress of the blobs that are being copied into this store at the moment."""
+        return self._downloads.transfers()
+
+    def uploads(self) -> tuple[Progress, ...]:
+        """Return the progress of the blobs that are being uploaded to this store; none if it is a directory.
+
+        A blob is listed only while its upload runs, not while the store rejects it. Drivers report bytes in parts of
+        many megabytes, so `done` grows in steps. An upload that is slower than 100 kB/s fails at its deadline.
+        """
+        return () if isinstance(self._place, Directory) else self._place.uploading.transfers()
 
 
 def _require_digest(digest: str) -> str:

@@ -13,6 +13,7 @@ from fabric_fl.aggregation.files import Fingerprint, file_digest, open_blob
 from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.blobs.errors import BlobStoreError
 from fabric_fl.blobs.local import Directory, file_chunks
+from fabric_fl.blobs.notes import Note
 from fabric_fl.blobs.progress import Meter, Progress
 
 if TYPE_CHECKING:
@@ -185,6 +186,10 @@ class BlobStore:
     def is_directory(self) -> bool:
         """Whether the store is a local directory, whose files can be read in place."""
         return isinstance(self._place, Directory)
+
+    def note(self, name: str) -> Note:
+        """Return the note with this name: a tiny file beside the blobs, which its owner can overwrite."""
+        return Note(self._place, name)
 
     def is_same(self, other: BlobStore) -> bool:
         """Return whether both stores have the same location, judging by their URLs and server options."""

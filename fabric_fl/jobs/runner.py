@@ -8,11 +8,12 @@ import math
 from collections.abc import Mapping
 from functools import partial
 
-from fabric_fl.blobs import BlobUnavailableError, StoreWaitError
+from fabric_fl.blobs import BlobStore, BlobUnavailableError, StoreWaitError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.events import POLL_S, Wakeups
 from fabric_fl.jobs.missed_rounds import MissedRounds
+from fabric_fl.jobs.patience import transfer_allowance_s
 from fabric_fl.jobs.preconditions import require_ready
 from fabric_fl.jobs.retention import Retention
 from fabric_fl.jobs.retry import StoreOutage
@@ -20,8 +21,10 @@ from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.settler import SettlerRole
 from fabric_fl.jobs.roles.trainer import TrainerRole
 from fabric_fl.jobs.roles.validator import ValidatorRole
+from fabric_fl.jobs.signs_of_life import Lookout, SignOfLife
 from fabric_fl.jobs.unknown_stores import UnknownStores
 from fabric_fl.jobs.wait_notices import Announcer, with_names
+from fabric_fl.learning.trainer import abilities
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.models import CommittedModel
@@ -51,14 +54,17 @@ class Job:
         if member.msp_id in context.task.trainers:
             context.approval = member.approvals.digest_for(context.task, member.table, options.approval, member.notify)
         self._publisher = ModelPublisher(context)
-        self._settler = SettlerRole(context)
-        self._validator = ValidatorRole(context, member.worker, self._settler.openings, self._publisher)
+        self._sign = SignOfLife(context.task, member.msp_id, member.store)
+        lookout = Lookout(context.task, self._store_of)
+        self._settler = SettlerRole(context, lookout)
+        self._validator = ValidatorRole(context, member.worker, self._settler.openings, self._publisher, lookout)
         self._trainer = TrainerRole(context, self._publisher)
         self._retention = Retention(context, self._publisher) if member.keep == "horizon" else None
         self._announcer = Announcer(member.ledger, member.msp_id, member.notify)
         self._unknown_stores = UnknownStores(lambda text: member.notify(with_names(text, member.ledger)))
         self._missed = MissedRounds(context)
-        self._store_outage = StoreOutage(context.task.patience_s, member.notify)
+        # A committed model is in no store while its validators are still uploading it.
+        self._store_outage = StoreOutage(context.task.patience_s + transfer_allowance_s(context.task), member.notify)
 
     def run(self) -> CommittedModel:
         """Take part until the task has ended or the job is stopped, and return the newest model."""
@@ -74,7 +80,7 @@ class Job:
         refusals, dismissal = _Refusals(member.ledger, member.msp_id), member.dismissal()
         status: TaskStatus | None = None
         shown = is_in_notebook() if self._options.progress is None else self._options.progress
-        with Wakeups(ledger, task.id) as wakeups, TaskBar(shown=shown) as bar:
+        with Wakeups(ledger, task.id) as wakeups, TaskBar(shown=shown) as bar, self._sign:
             while not self._options.is_stopped:
                 member.approvals.require_no_refusal(name_of(task))
                 known = None if status is None else wakeups.predicted_status(status, member.msp_id)
@@ -88,7 +94,8 @@ class Job:
                     self._announcer.observe(status, self._validator.refusals, self._validator.unpublished)
                     self._missed.observe(status)
                     bar.update(status, member.logged)
-                    has_acted, has_ended = self._act(status)
+                    with self._sign.step():
+                        has_acted, has_ended = self._act(status)
                     awaited = self._trainer.awaited or awaited
                     if has_ended:
                         self._finish_task(status)
@@ -128,11 +135,21 @@ class Job:
         self._context.models.cache_record(status.model)
         self._trainer.unseal(status)  # First, because all validators wait for the file.
         has_acted = any([self._settler.act(status, validator), validator.act(status), self._trainer.act(status)])
+        if has_acted or self._trains_in_background(status):
+            self._sign.note_work()
         has_ended = status.finished and not self._settler.pending(status)
         if self._retention is not None and not self._member.shares_store():
             waits = validator.defer_s > 0 or not (has_acted or validator.turn_in_s < math.inf)
             self._retention.act(status, waits=waits, completely=has_ended)
         return has_acted, has_ended
+
+    def _trains_in_background(self, status: TaskStatus) -> bool:
+        """Return whether this round's update is being produced outside the job's loop, such as by devices."""
+        return status.is_update_due and abilities(self._context.trainer).answers_at_once is not None
+
+    def _store_of(self, msp_id: str) -> BlobStore | None:
+        """Return an organisation's blob store; None if it is not configured here."""
+        return self._member.store if msp_id == self._member.msp_id else self._member.others.get(msp_id)
 
     def _call_status_callback(self, status: TaskStatus | None) -> None:
         """Pass the task's status to the caller's `on_status` callback, if there is one and the job was not stopped."""
@@ -140,11 +157,12 @@ class Job:
             self._options.on_status(status)
 
     def _finish_task(self, status: TaskStatus) -> None:
-        """Delete an ended task's masking key, and notify the user if the task ended abnormally.
+        """Delete an ended task's masking key and signs of life, and notify the user if the task ended abnormally.
 
         That is the case if it was cancelled, or if it stopped because its early-stopping metric was not measured.
         """
         self._context.journal.forget_masking()  # nothing is masked for this task any more
+        self._sign.remove()
         if status.state == CANCELLED:
             self._member.notify(_cancellation_notice(status))
         elif unmeasured := stopped_unmeasured(status.task, status.head):

@@ -144,6 +144,11 @@ class TaskStatus(Answer):
         return any(action.function == function and action.round == self.round.number for action in self.actions)
 
     @property
+    def is_update_due(self) -> bool:
+        """Whether the round waits for this organisation's update."""
+        return self.due("updates:Submit") or self.due("updates:Publish")
+
+    @property
     def sealed(self) -> bool:
         """Whether the round takes no more updates."""
         return self.round.status not in (WAITING, OPEN)

@@ -10,6 +10,7 @@ from typing import Any
 
 from fabric_fl.aggregation.millionths import ERROR_METRICS
 from fabric_fl.tasks.validator_draw import drawn_validators
+from fl_chaincode.records import Task
 from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
 
 _DEFAULT_MAX_SELECTED = 8
@@ -17,6 +18,9 @@ _DEFAULT_MAX_SELECTED = 8
 _KEEP_ALL_BELOW_BYTES = 10**9
 """By default, all updates of a task are kept if they need fewer bytes than this."""
 
+NO_DEADLINE = 301
+"""The `patience_s` of a task whose creator has given none. The ledger has no other way to say so. Earlier versions read
+it as five minutes, their own default, and a given 300 remains a deadline."""
 
 MAX_WEIGHT_RATIO = 3
 """By how many times an update may outweigh the median, if the file does not say it."""
@@ -55,6 +59,11 @@ class TaskField:
             return "Required"
         with_noise = "" if self.private is None else f"; with `privacy`, {in_yaml(self.private)}"
         return f"Default: {default or self.otherwise or in_yaml(self.default)}{with_noise}"
+
+
+def has_deadline(task: Task) -> bool:
+    """Return whether a task's `patience_s` is a deadline, also for members that are still at work."""
+    return task.patience_s != NO_DEADLINE
 
 
 def in_yaml(value: Any) -> str:
@@ -123,7 +132,11 @@ FIELDS: Mapping[str, TaskField] = {
         "with `sealed` (recommended) an update takes one transaction, with `in two steps` two",
         otherwise="`in two steps`, which earlier versions can join; with `masking` it always takes one",
     ),
-    "patience_s": TaskField("how many seconds processes wait for each other before they vote to continue", 300),
+    "patience_s": TaskField(
+        "a deadline: how many seconds validators wait for a member before they vote to continue without it",
+        NO_DEADLINE,
+        otherwise=f"{NO_DEADLINE}, which means no deadline: validators wait up to two hours for a member at work",
+    ),
     "training": TaskField(
         "how each trainer trains in a round",
         {"optimizer": "sgd", "learning_rate": "0.1", "epochs": 1, "batch_size": 16},

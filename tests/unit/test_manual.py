@@ -42,7 +42,7 @@ def stated_defaults():
     validators = WORDS[len(many["validators"])]
     return [
         ("../README", f"by default {dishonest[0]} of three, or {dishonest[1]} of {validators}"),
-        ("rounds", f"by default {few['patience_s']} seconds"),
+        ("rounds", f"has `patience_s: {few['patience_s']}` on the ledger"),
         ("tasks", f"norm is at most {rule['norm']} by default"),
         ("tasks", f"`heaviest: {rule['heaviest']}` limits"),
         ("tasks", f"withstands, by default {task_of(3, aggregation={'rule': 'krum'})['aggregation']['byzantine']};"),

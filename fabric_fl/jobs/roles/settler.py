@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from fabric_fl.jobs.context import JobContext
-from fabric_fl.jobs.phase_timer import PhaseTimer
-from fabric_fl.jobs.roles.validator import ValidatorRole
+from fabric_fl.jobs.patience import Patience
+from fabric_fl.jobs.roles.validator import ValidatorRole, stage_of
+from fabric_fl.jobs.signs_of_life import Lookout
 from fabric_fl.ledger.status import TaskStatus, Unsettled
 from fl_chaincode.records import RUNNING, SETTLE
 
@@ -19,9 +20,9 @@ class SettlerRole:
     ended, or when an unresponsive validator holds up the payment.
     """
 
-    def __init__(self, context: JobContext) -> None:
+    def __init__(self, context: JobContext, lookout: Lookout) -> None:
         self._context = context
-        self._patience = PhaseTimer(context.task.patience_s, context.outage_ended)
+        self._patience = Patience(context.task, context.store, lookout, context.outage_ended)
 
     def pending(self, status: TaskStatus) -> bool:
         """Return whether any committed round that this organisation validates has not had its rewards paid yet."""
@@ -55,8 +56,10 @@ class SettlerRole:
         context, round_ = self._context, unsettled.round
         if context.msp_id not in unsettled.attestations and validator.attest_late(round_, status):
             return True
-        waited = self._patience.has_timed_out(round_.number)
-        if status.head.status == RUNNING and not waited:
+        # The scores come with the next round's attestations, so they wait for that round's training, too.
+        stage = stage_of(status, context.msp_id) if status.head.j == round_.j and not status.finished else None
+        waited = self._patience.has_run_out(self._awaited(unsettled), round_.number, stage=stage)
+        if status.head.status == RUNNING and not (waited or unsettled.settle_votes):
             return False
         opening = self._unrevealed_scores(unsettled)
         if opening is not None:
@@ -75,6 +78,15 @@ class SettlerRole:
             context.done("voted to settle", round_.number)
             return True
         return len(unsettled.settle_votes) >= round_.q and self._settle(round_.number)
+
+    def _awaited(self, unsettled: Unsettled) -> list[str]:
+        """Return the MSP IDs of the other validators that have yet to attest a round, or to reveal their scores."""
+        done = {
+            organisation
+            for organisation, attestation in unsettled.attestations.items()
+            if attestation.score_commitment is None or organisation in unsettled.openings
+        }
+        return [other for other in unsettled.round.validators if other not in (*done, self._context.msp_id)]
 
     def _settle(self, round_number: int) -> bool:
         """Send the transaction that settles a round and pays its rewards, and return True."""

@@ -1,7 +1,7 @@
 """A validator's steps in a round: aggregate and score the updates, sign the result, and commit it on a quorum.
 
-After a timeout a validator votes, so that a silent organisation cannot block a round. A vote to close excludes what is
-missing or decides a disagreement. A vote to abort has the round repeated.
+When its patience has run out a validator votes, so that a silent organisation cannot block a round. A vote to close
+excludes what is missing or decides a disagreement. A vote to abort has the round repeated.
 """
 
 from __future__ import annotations
@@ -24,11 +24,12 @@ from fabric_fl.aggregation import (
 from fabric_fl.aggregation.inputs import expected_header
 from fabric_fl.blobs import BlobStore
 from fabric_fl.jobs.context import JobContext
-from fabric_fl.jobs.phase_timer import PhaseTimer
+from fabric_fl.jobs.patience import Patience
 from fabric_fl.jobs.roles.divergence_check import DivergenceCheck
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.scorer import Scorer
 from fabric_fl.jobs.roles.update_fetcher import UpdateFetcher
+from fabric_fl.jobs.signs_of_life import Lookout
 from fabric_fl.learning.registry import pieces_of
 from fabric_fl.ledger.refusals import Refusal, refusals
 from fabric_fl.ledger.status import Revealed, TaskStatus
@@ -54,6 +55,9 @@ _LARGE_MODEL_BYTES = 1 << 22
 
 _GRACE_S = 0.2
 """Seconds a commit waits for missing attestations: an attestation that comes meanwhile would conflict."""
+
+_LONG_ROUND_S = 30.0
+"""The length of a round from which its commit waits for validators that are still at work."""
 
 
 @dataclass(frozen=True)
@@ -99,6 +103,7 @@ class ValidatorRole:
         worker: The aggregation worker, a process without TensorFlow.
         openings: Function that returns this validator's unpublished scores of earlier rounds, to send when it attests.
         publisher: Moves committed models into this organisation's blob store.
+        lookout: Reads the signs of life of the organisations for which the round waits.
     """
 
     def __init__(
@@ -107,16 +112,19 @@ class ValidatorRole:
         worker: AggregationWorker,
         openings: Callable[[TaskStatus], list[dict[str, Any]]],
         publisher: ModelPublisher,
+        lookout: Lookout,
     ) -> None:
         self._context = context
         self._fetcher = UpdateFetcher(context.reader, worker)
         self._scorer = Scorer(context, worker)
         self._openings = openings
-        self._patience = PhaseTimer(context.task.patience_s, context.outage_ended)
+        self._patience = Patience(context.task, context.store, lookout, context.outage_ended)
         self._looked = time.monotonic()  # the last check of whether awaited organisations are active
         self._round = 0
         self._computed: dict[tuple[int, int], Computation] = {}
         self._invalid: Mapping[str, str] = {}  # the codes of a round in which no update is valid
+        self._unfetched: frozenset[str] = frozenset()  # the trainers whose updates were not here at the last look
+        self._awaits_updates = False
         self._publisher = publisher
         self._divergence = DivergenceCheck(context)
         self._quorum_since: dict[tuple[int, int], float] = {}
@@ -139,6 +147,8 @@ class ValidatorRole:
         if round_.number != self._round:
             self._round = round_.number
             self._patience.reset()
+            self._patience.elapsed(round_.number)  # starts the round's clock
+            self._unfetched = frozenset()
             self._quorum_since.clear()
         if round_.final or me not in round_.validators:
             return False
@@ -185,7 +195,8 @@ class ValidatorRole:
         """
         round_ = status.round
         missing = frozenset(round_.selected) - frozenset(status.submitted)
-        if not self._has_waited_enough(missing, round_.number, OPEN) or self._is_vote_futile(round_):
+        waited = self._has_waited_enough(missing, round_.number, OPEN, stage=stage_of(status, self._context.msp_id))
+        if not waited or self._is_vote_futile(round_):
             return False
         if self._vote(status, CLOSE):
             return True
@@ -197,12 +208,12 @@ class ValidatorRole:
             return True
         return self._abort(status)
 
-    def _has_waited_enough(self, missing: frozenset[str], *phase: object) -> bool:
+    def _has_waited_enough(self, missing: frozenset[str], *phase: object, stage: object = None) -> bool:
         """Return whether this validator should stop waiting for the organisations in `missing`.
 
-        It should if the round's `phase` has timed out, or if none of them is an active participant any more.
+        It should if its patience in the round's `phase` has run out, or if none of them is an active participant.
         """
-        if self._patience.has_timed_out(*phase):
+        if self._patience.has_run_out(missing, *phase, stage=stage):
             return True
         if not missing or time.monotonic() - self._looked < _SUSPENDED_S:
             return False
@@ -234,8 +245,8 @@ class ValidatorRole:
             self.refusals = refusals(round_.number, refused)
             # A rejected trainer that was moved back before and is still selected cannot be replaced, so wait.
             fresh = bool(refused) and not any(participant in round_.moved for participant in refused)
-            waited = fresh or self._patience.has_timed_out(round_.number, round_.attempt, "hopeless")
-            if not waited or (not round_.selected and self._is_vote_futile(round_)):
+            waited = fresh or self._patience.has_run_out(self._unfetched, round_.number, round_.attempt, "hopeless")
+            if not waited or self._awaits_updates or (not round_.selected and self._is_vote_futile(round_)):
                 return False
             return self._abort(status, refused)
         if mine is None and self._divergence.has_diverged(round_, computation.inputs.model, computation.result.model):
@@ -255,16 +266,19 @@ class ValidatorRole:
     def _gather_and_aggregate(self, status: TaskStatus) -> Computation | None:
         """Aggregate the available updates; None while more may still arrive, or if too few are available."""
         round_ = status.round
-        self._invalid = {}
+        self._invalid, self._awaits_updates = {}, False
         candidates = round_.included or round_.set or ()
         if not candidates:  # nobody was there to be selected
             return None
         complete = set(candidates) <= set(status.reveals)
         updates = self._gather_updates(round_, candidates, status.reveals, copying=complete, wait_s=_FETCH_WAIT_S)
-        if len(updates) < len(candidates):
+        here = {update.participant for update in updates}
+        if self._unfetched & here:
+            self._patience.note_transfer()
+        self._unfetched = frozenset(candidates) - here
+        if self._unfetched:
             if self._awaits_stores(round_):
                 return None
-            here = {update.participant for update in updates}
             sent = [participant for participant in candidates if participant in status.reveals]
             absent = tuple(participant for participant in sent if participant not in here)
             self.lacking = self._context.reader.unknown(absent)
@@ -273,9 +287,10 @@ class ValidatorRole:
                 self.turn_in_s = _FIRST_RETRY_S + self._patience.elapsed(round_.number, "unpublished") / 2
             # Once the ledger has fixed what is included, a sum of anything else cannot be attested.
             fixed = round_.included is not None
-            if fixed or not self._has_waited_enough(
-                frozenset(candidates) - here, round_.number, round_.attempt, "missing"
-            ):
+            self._awaits_updates = not self._has_waited_enough(
+                self._unfetched, round_.number, round_.attempt, "missing"
+            )
+            if fixed or self._awaits_updates:
                 return None
             if len(round_.usable([update.participant for update in updates])) < round_.min_updates:
                 return None
@@ -325,11 +340,9 @@ class ValidatorRole:
         return (*refused, *self._fetcher.gather(wanted, sources, directory, wait_s))
 
     def _awaits_stores(self, round_: Round) -> bool:
-        """Return whether to keep waiting for updates that are still being downloaded from other blob stores.
-
-        The wait ends when the task's timeout, `patience_s`, has elapsed.
-        """
-        return self._fetcher.fetching and not self._patience.has_timed_out(round_.number, round_.attempt, "fetching")
+        """Return whether to keep waiting for updates that are still being downloaded from other blob stores."""
+        phase = (round_.number, round_.attempt, "fetching")
+        return self._fetcher.fetching and not self._patience.has_run_out(self._unfetched, *phase)
 
     def _aggregate_updates(self, round_: Round, updates: tuple[UpdateInput, ...]) -> Computation:
         """Aggregate a round's updates into the next model in the worker process; cache and return inputs and result."""
@@ -426,7 +439,7 @@ class ValidatorRole:
         if round_.status != DISPUTED and status.stuck:
             ledger.commit(task, round_.number)  # fixes what is included, or records the dispute
             return True
-        if not self._patience.has_timed_out(round_.number, round_.attempt, round_.status, "undecided"):
+        if not self._patience.has_run_out(_unattested(status), round_.number, round_.attempt, round_.status):
             return False
         return self._abort(status) if round_.status == DISPUTED else self._vote(status, CLOSE)
 
@@ -438,12 +451,22 @@ class ValidatorRole:
         """
         round_ = status.round
         rank = self._rank(proven, round_.number)
-        complete = len(current_attestations(round_, status.attestations)) == len(round_.validators)
+        if self._awaits_checkers(status):
+            self._quorum_since.clear()
+            return math.inf
+        complete = not _unattested(status)
         # A validator that is still scoring at the commit is not paid for checking, so wait as long as it took here.
         scoring = self._scorer.seconds if self._scorer.is_cumulative else 0.0
         grace = 0.0 if complete else max(_GRACE_S, scoring)
         since = self._quorum_since.setdefault((round_.number, round_.attempt), time.monotonic())
         return since + grace + rank * _TURN_S - time.monotonic()
+
+    def _awaits_checkers(self, status: TaskStatus) -> bool:
+        """Return whether a long round's commit waits for validators that are still at work, so that they are paid."""
+        task, round_ = status.task, status.round
+        if not (task.budget and task.scoring.checking_percent) or self._patience.elapsed(round_.number) < _LONG_ROUND_S:
+            return False
+        return self._patience.is_at_work(_unattested(status), round_.number, round_.attempt, "checkers")
 
     def _rank(self, organisations: list[str], number: int) -> int:
         """Return this organisation's position, from 0, in the order in which validators try to commit round `number`.
@@ -491,6 +514,21 @@ class ValidatorRole:
         if digests and self._context.task.model.size >= _LARGE_MODEL_BYTES:
             threading.Thread(target=_evict_from_page_cache, args=(self._context.store, digests), daemon=True).start()
         self._computed = {key: value for key, value in self._computed.items() if key[0] >= number - 1}
+
+
+def stage_of(status: TaskStatus, msp_id: str) -> tuple[bool, bool]:
+    """Return whether the round has enough updates for a model, and whether it has this organisation's.
+
+    A wait for other trainers starts again with each of them, so that the time that all need to train is not counted.
+    """
+    round_ = status.round
+    return len(round_.usable(status.submitted)) >= round_.min_updates, msp_id in status.submitted
+
+
+def _unattested(status: TaskStatus) -> frozenset[str]:
+    """Return the MSP IDs of the validators that have not attested the current attempt of the round."""
+    attested = current_attestations(status.round, status.attestations)
+    return frozenset(status.round.validators) - {attestation.organisation for attestation in attested}
 
 
 def _evict_from_page_cache(store: BlobStore, digests: Iterable[str]) -> None:

@@ -50,5 +50,5 @@ def test_task_survives_failing_buckets_and_keeps_only_blobs_within_its_horizon(s
     assert {model.number for model in consortium.models.values()} == {ROUNDS}
     assert len({model.digest for model in consortium.models.values()}) == 1
     assert [round_.status for round_ in consortium.ledgers["Org1MSP"].rounds(TASK)] == ["committed"] * ROUNDS
-    asked = {re.sub(r" /bucket/Org\dMSP/[0-9a-f]{64}$", "", line) for line in server.asked}
-    assert asked == {"GET", "PUT", "DELETE"}, "each request is about one blob: nothing is listed, moved or copied"
+    asked = {re.sub(r" /bucket/Org\dMSP/([0-9a-f]{64}|alive-[0-9a-f]{32})$", "", line) for line in server.asked}
+    assert asked == {"GET", "PUT", "DELETE"}, "each request is about one file: nothing is listed, moved or copied"

@@ -1,0 +1,126 @@
+"""Decide when a validator stops waiting for other organisations: at a deadline, or when they fall silent.
+
+A `patience_s` that the task's creator has given is a deadline. With the default, an organisation is waited for while it
+shows signs of life. In both cases, transfers extend the wait. No wait outlasts `longest_wait_s`, whatever others show.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Collection
+
+from fabric_fl.blobs import BlobStore
+from fabric_fl.jobs import signs_of_life
+from fabric_fl.jobs.phase_timer import PhaseTimer
+from fabric_fl.jobs.signs_of_life import Lookout
+from fabric_fl.tasks.taskfields import has_deadline
+from fl_chaincode.records import Task
+
+WORKING_S = 7200.0
+"""Seconds for which an organisation that shows signs of life is waited for, if the task has no deadline."""
+SILENCE_S = 180.0
+"""Seconds without a sign of life after which an organisation counts as switched off."""
+_SILENCE_AGAIN_S = 60.0
+"""The same for one that has already been waited for in vain. If it is back, it acts or shows a sign by then."""
+_SLOWEST_BYTES_PER_S = 100_000
+"""The slowest line for which a round waits."""
+
+
+def transfer_allowance_s(task: Task) -> float:
+    """Return the seconds that a round's files take on the slowest line: the updates, the model and its state."""
+    return (task.k + 3) * task.model.size / _SLOWEST_BYTES_PER_S
+
+
+def longest_wait_s(task: Task) -> float:
+    """Return the seconds after which a wait ends, even if the awaited organisations show signs of life."""
+    return (task.patience_s if has_deadline(task) else WORKING_S) + transfer_allowance_s(task)
+
+
+class Patience:
+    """The waits of one role of a job. Each is named by a phase, whose first item is the round's number.
+
+    Args:
+        task: The job's task.
+        store: This organisation's blob store, whose transfers extend the waits.
+        lookout: Reads the other organisations' signs of life.
+        outage_ended: Returns when the ledger's last outage ended. Every wait starts again then.
+    """
+
+    def __init__(self, task: Task, store: BlobStore, lookout: Lookout, outage_ended: Callable[[], float]) -> None:
+        self._task, self._store, self._lookout = task, store, lookout
+        self._timer = PhaseTimer(task.patience_s, lambda: max(outage_ended(), self._turn_at))
+        self._turn_at = self._transfer_at = -math.inf
+        self._was_taking_turns = False
+
+    def has_run_out(self, awaited: Collection[str], *phase: object, stage: object = None) -> bool:
+        """Return whether to stop waiting. The wait starts with the first call that names its phase.
+
+        Args:
+            awaited: The MSP IDs of the organisations that have yet to act.
+            phase: The name of the wait.
+            stage: The wait starts again when this takes a value that it has not had before.
+        """
+        self._pause_for_turns(awaited)
+        total, waited = self._timer.elapsed(*phase), self._timer.elapsed(*phase, "stage", stage)
+        if waited >= longest_wait_s(self._task):
+            return True
+        since = time.monotonic() - waited
+        if has_deadline(self._task):
+            seconds = float(self._task.patience_s)
+            silent = [self._lookout.is_silent(msp_id, since, seconds) for msp_id in awaited]
+            return not self._is_transferring(since, seconds) and waited >= seconds and all(silent)
+        silent = [self._is_switched_off(msp_id, since, total) for msp_id in awaited]
+        is_over = all(silent) if awaited else waited >= self._task.patience_s
+        if self._is_transferring(since, _SILENCE_AGAIN_S) or not is_over:
+            return False
+        for member in map(self._lookout.member, awaited):
+            member.silent_after = member.sign
+        return True
+
+    def is_at_work(self, awaited: Collection[str], *phase: object) -> bool:
+        """Return whether one of these organisations is showing signs of life now, in a task without a deadline.
+
+        Use it for a wait that the round can do without: silence ends it at once.
+        """
+        if has_deadline(self._task) or self._timer.elapsed(*phase) >= longest_wait_s(self._task):
+            return False
+        silent = [self._lookout.is_silent(msp_id, -math.inf, 3 * signs_of_life.INTERVAL_S) for msp_id in awaited]
+        return not all(silent)
+
+    def note_transfer(self) -> None:
+        """Record that an awaited file has arrived."""
+        self._transfer_at = time.monotonic()
+
+    def elapsed(self, *phase: object) -> float:
+        """Return the seconds since the first call that named the phase."""
+        return self._timer.elapsed(*phase)
+
+    def reset(self, but: Collection[object] = ()) -> None:
+        """Forget all waits except those of the rounds in `but`."""
+        self._timer.reset(but)
+
+    def _is_switched_off(self, msp_id: str, since: float, total_s: float) -> bool:
+        """Return whether an organisation has been silent for long enough, in a task without a deadline."""
+        member = self._lookout.member(msp_id)
+        is_silent = self._lookout.is_silent(msp_id, since, _SILENCE_AGAIN_S if member.has_stayed_silent else SILENCE_S)
+        # An earlier version gives no signs, and gets the whole `patience_s` on which it counts.
+        return is_silent and (member.sign is not None or total_s >= self._task.patience_s)
+
+    def _is_transferring(self, since: float, seconds: float) -> bool:
+        """Return whether this organisation's own transfers have made progress within the last `seconds`."""
+        downloads = self._store.downloads()
+        # Trainers may be waiting for the model that is being uploaded. Without a deadline, they show that themselves.
+        is_uploading = has_deadline(self._task) and bool(self._store.uploads())
+        if is_uploading or any(download.done > download.resumed_from for download in downloads):
+            self.note_transfer()
+        # Drivers report bytes in large parts, so a download that began in time may run until its own timeout.
+        began_in_time = any(download.started_at < max(since, self._transfer_at) + seconds for download in downloads)
+        return began_in_time or time.monotonic() - self._transfer_at < seconds
+
+    def _pause_for_turns(self, awaited: Collection[str]) -> None:
+        """Start all waits again while an awaited organisation takes turns with others in this process."""
+        is_taking_turns = any(map(self._lookout.is_taking_turns, awaited))
+        if is_taking_turns or self._was_taking_turns:  # Its turn may have lasted until a moment ago.
+            self._turn_at = time.monotonic()
+        self._was_taking_turns = is_taking_turns

@@ -1,0 +1,196 @@
+"""Signs of life: a working job keeps changing a note in its own blob store, and validators that wait for it look there.
+
+A note holds random bytes, so it reveals only that the job is at work. A reader compares it with what it read before, so
+the organisations' clocks need not agree. All requests run in background threads.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import secrets
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from types import TracebackType
+from typing import Self
+
+from fabric_fl.blobs import BlobStore
+from fabric_fl.blobs.notes import NOTE_BYTES, Note
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
+from fabric_fl.tasks.taskfields import has_deadline
+from fl_chaincode.records import Task
+
+INTERVAL_S = 10.0
+"""Seconds between two signs of a working job, and between two looks at them."""
+_FIRST_SIGN_S = 1.0
+"""Seconds after its start at which a job shows that it gives signs. A job that ends sooner writes nothing."""
+_ANSWER_S = 0.1
+"""Seconds for which the job's loop waits for a look that may end a wait."""
+
+_running: set[SignOfLife] = set()
+"""The jobs of this process."""
+
+
+def interval_s(task: Task) -> float:
+    """Return the seconds between two signs of life, of which several must fit into the task's `patience_s`."""
+    return min(INTERVAL_S, task.patience_s / 4)
+
+
+def note_name(task: str, msp_id: str) -> str:
+    """Return the name of the file with an organisation's signs of life in a task."""
+    return "alive-" + hashlib.sha256(f"{task}/{msp_id}".encode()).hexdigest()[:32]
+
+
+class SignOfLife:
+    """Shows the other organisations that this job is at work, during a `with` block.
+
+    A job that only waits shows no signs, so nobody waits for a job that cannot do its part. In a task with a deadline,
+    only transfers count as work.
+
+    Args:
+        task: The job's task.
+        msp_id: The job's organisation.
+        store: That organisation's blob store.
+    """
+
+    def __init__(self, task: Task, msp_id: str, store: BlobStore) -> None:
+        self._name, self._store = note_name(task.id, msp_id), store
+        self._note = store.note(self._name)
+        self._interval_s, self._has_deadline = interval_s(task), has_deadline(task)
+        self._step_since = math.inf
+        self._has_worked = True  # The first sign tells the others that this version gives signs.
+        self._may_exist = not self._has_deadline  # An earlier run may have left the note.
+        self._closed = threading.Event()
+        self._thread = threading.Thread(target=self._show, name="signs-of-life", daemon=True)
+
+    def __enter__(self) -> Self:
+        _running.add(self)
+        self._thread.start()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        self._closed.set()
+        _running.discard(self)
+
+    @contextmanager
+    def step(self) -> Iterator[None]:
+        """Count the `with` block as work if it lasts."""
+        self._step_since = time.monotonic()
+        try:
+            yield
+        finally:
+            self._step_since = math.inf
+
+    def note_work(self) -> None:
+        """Record that the job has done something, however quickly."""
+        self._has_worked = True
+
+    def remove(self) -> None:
+        """Show no more signs, and delete the note. Call it when the task has ended."""
+        self._closed.set()
+        self._thread.join()
+        if self._may_exist:
+            self._note.delete()
+
+    def is_in_step(self, name: str, store: BlobStore) -> bool:
+        """Return whether this job writes the note `name` in `store`, and is taking a step."""
+        return self._step_since < math.inf and name == self._name and store.is_same(self._store)
+
+    def _show(self) -> None:
+        """Change the note after each interval in which the job has worked, until the job ends."""
+        pause = min(_FIRST_SIGN_S, self._interval_s)
+        while not self._closed.wait(pause):
+            pause, has_worked, self._has_worked = self._interval_s, self._has_worked, False
+            long_ago = time.monotonic() - self._interval_s / 3
+            is_transferring = any(
+                transfer.started_at < long_ago for transfer in (*self._store.downloads(), *self._store.uploads())
+            )
+            if is_transferring or (not self._has_deadline and (has_worked or self._step_since < long_ago)):
+                self._may_exist = True
+                self._note.write(secrets.token_hex(NOTE_BYTES // 2).encode())
+
+
+class WatchedMember:
+    """What this job has seen of one organisation's signs of life. Times are values of `time.monotonic`.
+
+    Attributes:
+        sign: The newest sign; None if there has been none, as with a version that gives no signs.
+        seen_at: When that sign was first read.
+        asked_at: When the last look began.
+        checked_at: When the last finished look began.
+        silent_after: The last sign before a wait for this organisation ended in silence; None if none has.
+    """
+
+    def __init__(self) -> None:
+        self.sign: bytes | None = None
+        self.silent_after: bytes | None = None
+        self.seen_at = self.checked_at = self.asked_at = -math.inf
+        self._looking: threading.Thread | None = None
+
+    @property
+    def has_stayed_silent(self) -> bool:
+        """Whether the organisation was waited for in vain, and has shown no sign since."""
+        return self.sign is not None and self.sign == self.silent_after
+
+    def look(self, note: Note | None, wait_s: float = 0.0) -> None:
+        """Start reading the note, unless a look is under way, and wait up to `wait_s` seconds for the answer."""
+        if self._looking is None or not self._looking.is_alive():
+            self.asked_at = time.monotonic()
+            self._looking = threading.Thread(target=self._read, args=(note,), name="look-for-life", daemon=True)
+            self._looking.start()
+            self._looking.join(wait_s)
+
+    def _read(self, note: Note | None) -> None:
+        """Read the note, and record whether it has changed."""
+        sign = None if note is None else note.read()
+        if sign not in (None, self.sign):
+            self.sign, self.seen_at = sign, time.monotonic()
+        self.checked_at = self.asked_at
+
+
+class Lookout:
+    """Reads the signs of life of the organisations for which a job waits. All roles of a job share one lookout.
+
+    Args:
+        task: The job's task.
+        store_of: Returns an organisation's blob store, given its MSP ID; None if it is not configured here.
+    """
+
+    def __init__(self, task: Task, store_of: Callable[[str], BlobStore | None]) -> None:
+        self._task, self._store_of = task, store_of
+        self._interval_s = interval_s(task)
+        self._members: dict[str, WatchedMember] = {}
+
+    def member(self, msp_id: str) -> WatchedMember:
+        """Return what has been seen of an organisation so far."""
+        return self._members.setdefault(msp_id, WatchedMember())
+
+    def is_silent(self, msp_id: str, since: float, seconds: float) -> bool:
+        """Return whether an organisation has shown no sign for `seconds`, counted from the time `since` or later.
+
+        Only a look at its store after those seconds proves that, because this job may have been too busy to look. A
+        wait that is shorter than the interval between two signs causes no request.
+        """
+        member, now = self.member(msp_id), time.monotonic()
+        if member.asked_at < max(since, member.seen_at) + seconds <= now:
+            member.look(self._note_of(msp_id), _ANSWER_S)
+        elif now - max(since, member.asked_at) >= self._interval_s:
+            member.look(self._note_of(msp_id))
+        return member.checked_at >= max(since, member.seen_at) + seconds
+
+    def is_taking_turns(self, msp_id: str) -> bool:
+        """Return whether an organisation runs in this process, and is training or waiting for its turn to train."""
+        if GLOBAL_RNG_LOCK.acquire(blocking=False):  # Organisations hold this lock while they train or evaluate.
+            GLOBAL_RNG_LOCK.release()
+            return False
+        store, name = self._store_of(msp_id), note_name(self._task.id, msp_id)
+        return store is not None and any(job.is_in_step(name, store) for job in tuple(_running))
+
+    def _note_of(self, msp_id: str) -> Note | None:
+        """Return the note with an organisation's signs; None if its store is not configured here."""
+        store = self._store_of(msp_id)
+        return None if store is None else store.note(note_name(self._task.id, msp_id))

@@ -1,0 +1,175 @@
+"""When a wait for other organisations ends, on a clock that the tests turn; and when a job shows signs of life."""
+
+import math
+import secrets
+import threading
+import time
+from types import SimpleNamespace
+
+import pytest
+from clock import Clock
+from waiting import wait_for
+
+from fabric_fl.blobs import BlobStore, Progress
+from fabric_fl.jobs import signs_of_life
+from fabric_fl.jobs.patience import Patience
+from fabric_fl.jobs.signs_of_life import Lookout, SignOfLife, WatchedMember, note_name
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
+from fabric_fl.tasks.taskfields import FIELDS
+
+DEFAULT = FIELDS["patience_s"].default
+OTHER, STEP_S = "Org2MSP", 10
+
+
+def task(patience_s=DEFAULT, size=0):
+    return SimpleNamespace(id="t", patience_s=patience_s, k=3, model=SimpleNamespace(size=size))
+
+
+class Scene:
+    """A validator that waits for one other organisation. Time passes only in steps of ten seconds."""
+
+    def __init__(self, folder, monkeypatch, task):
+        self.clock, self.now = Clock(monkeypatch), 0
+        monkeypatch.setattr(self.clock, "monotonic", lambda: self.now)
+        look = WatchedMember.look
+        monkeypatch.setattr(WatchedMember, "look", lambda member, note, _wait_s=0: look(member, note, 60))
+        self.own, self.other = BlobStore(folder / "own"), BlobStore(folder / "other")
+        self.patience = Patience(task, self.own, Lookout(task, {OTHER: self.other}.get), lambda: -math.inf)
+
+    def sign(self):
+        self.other.note(note_name("t", OTHER)).write(secrets.token_bytes(32))
+
+    def wait(self, phase=1, *, signs_until=-1, restart_at=math.inf, most=20_000):
+        """Return the seconds that a wait lasts, if the other shows signs of life for the first of them."""
+        for seconds in range(0, most, STEP_S):
+            if seconds <= signs_until:
+                self.sign()
+            if self.patience.has_run_out([OTHER], phase, stage=seconds >= restart_at):
+                return seconds
+            self.now += STEP_S
+        return math.inf
+
+
+@pytest.fixture
+def scene(tmp_path, monkeypatch):
+    return lambda **fields: Scene(tmp_path, monkeypatch, task(**fields))
+
+
+def test_by_default_a_member_is_waited_for_until_three_minutes_after_its_last_sign(scene):
+    assert scene().wait(signs_until=3600) == 3600 + 180
+
+
+def test_a_member_that_was_waited_for_in_vain_gets_one_minute_until_it_shows_a_sign_again(scene):
+    waits = scene()
+
+    assert [waits.wait(1, signs_until=10), waits.wait(2), waits.wait(3, signs_until=10)] == [190, 60, 190]
+
+
+@pytest.mark.parametrize(("restart_at", "seconds"), [(20, 310), (600, 310), (290, 290 + 180)])
+def test_a_version_without_signs_gets_the_five_minutes_that_it_always_got(scene, restart_at, seconds):
+    waits = scene()
+
+    assert [waits.wait(phase, restart_at=restart_at) for phase in (1, 2)] == [seconds, seconds]
+
+
+@pytest.mark.parametrize(("patience_s", "seconds"), [(DEFAULT, 7200), (300, 300)])
+def test_feigned_work_gains_no_more_than_the_limit_and_a_minute_for_each_megabyte(scene, patience_s, seconds):
+    assert scene(patience_s=patience_s, size=5_000_000).wait(signs_until=math.inf) == seconds + 5 * 60
+
+
+def test_a_deadline_starts_again_and_is_not_shortened_by_silence(scene):
+    waits = scene(patience_s=1000, size=5_000_000)
+
+    assert waits.wait(signs_until=10, restart_at=700) == 1700
+
+
+def test_a_deadline_counts_from_the_end_of_the_others_transfer(scene):
+    assert scene(patience_s=60, size=100_000_000).wait(signs_until=500) == 560
+
+
+def test_a_validator_that_was_busy_looks_before_it_calls_a_member_silent(scene):
+    waits = scene()
+    assert waits.wait(signs_until=20, most=30) == math.inf
+    waits.now += 900
+    waits.sign()
+
+    assert waits.wait() == 180
+
+
+@pytest.mark.parametrize(("done", "seconds"), [(1, 490 + 60), (0, 60)], ids=["with bytes", "without"])
+def test_own_downloads_extend_a_deadline_only_if_they_gain_bytes(scene, monkeypatch, done, seconds):
+    waits = scene(patience_s=60, size=100_000_000)
+    attempt = lambda: (Progress("digest", 9, done, waits.now, waits.now),) if waits.now < 500 else ()  # noqa: E731
+    monkeypatch.setattr(waits.own, "downloads", attempt)
+
+    assert waits.wait() == seconds
+
+
+def test_a_short_wait_reads_no_store(scene, monkeypatch):
+    waits, asked = scene(), []
+    monkeypatch.setattr(waits.other, "note", asked.append)
+    for waits.now in (0, 5, 9):
+        assert not waits.patience.has_run_out([OTHER], 1)
+
+    assert asked == []
+
+
+def test_a_commit_waits_for_a_validator_only_while_its_signs_keep_coming(scene):
+    waits, at_work = scene(), []
+    for waits.now in range(0, 150, STEP_S):
+        if waits.now <= 100:
+            waits.sign()
+        at_work.append(waits.patience.is_at_work([OTHER], 1))
+
+    assert at_work == [True] * 13 + [False] * 2
+
+
+@pytest.mark.parametrize(("is_here", "seconds"), [(True, math.inf), (False, 60)])
+def test_no_time_counts_while_the_awaited_member_takes_turns_in_this_process(scene, tmp_path, is_here, seconds):
+    waits, training, done = scene(patience_s=60), threading.Event(), threading.Event()
+
+    def train():
+        with GLOBAL_RNG_LOCK:
+            training.set()
+            done.wait(60)
+
+    thread = threading.Thread(target=train)
+    thread.start()
+    training.wait(60)
+    store = waits.other if is_here else BlobStore(tmp_path / "another network")
+    try:
+        with SignOfLife(task(60), OTHER, store) as sign, sign.step():
+            assert waits.wait(most=1000) == seconds
+    finally:
+        done.set()
+        thread.join()
+
+
+@pytest.mark.parametrize("patience_s", [DEFAULT, 300])
+def test_a_job_shows_signs_while_it_works_and_under_a_deadline_only_while_it_transfers(
+    tmp_path, monkeypatch, patience_s
+):
+    monkeypatch.setattr(signs_of_life, "INTERVAL_S", 0.01)
+    store, looks, uploads = BlobStore(tmp_path), [], []
+    monkeypatch.setattr(store, "uploads", lambda: looks.append(1) or tuple(uploads))
+    note = store.note(note_name("t", OTHER))
+
+    def changes():
+        seen = []
+        for _ in range(2):
+            count = len(looks)
+            wait_for(lambda count=count: len(looks) > count + 3)
+            seen.append(note.read())
+        return seen[0] != seen[1]
+
+    with SignOfLife(task(patience_s), OTHER, store) as sign:
+        idle, introduced = changes(), note.read() is not None
+        with sign.step():
+            working = changes()
+        uploads.append(Progress("digest", 9, 0, 0, time.monotonic()))
+        uploading = changes()
+        sign.remove()
+
+    has_no_deadline = patience_s == DEFAULT
+    assert (introduced, idle, working, uploading) == (has_no_deadline, False, has_no_deadline, True)
+    assert list(tmp_path.iterdir()) == []

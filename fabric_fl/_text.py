@@ -1,4 +1,4 @@
-"""Text helpers for messages: lists of names, plurals, capitalisation, and small numbers as words."""
+"""Text helpers for messages: lists of names, plurals, capitalisation, time spans, and small numbers as words."""
 
 from __future__ import annotations
 
@@ -25,3 +25,17 @@ def capitalised(text: str) -> str:
 def in_words(number: int) -> str:
     """Return a number as text for a sentence: 0 as "no", 1 to 12 as words, and larger ones as digits."""
     return _WORDS[number] if number < len(_WORDS) else str(number)
+
+
+def duration(seconds: float) -> str:
+    """Return a time span as people say it: "40 s", "3 min", "2 h 5 min", "4 days"."""
+    if seconds < 10:
+        return f"{seconds:.1f} s"
+    if seconds < 100:
+        return f"{seconds:.0f} s"
+    minutes = round(seconds / 60)
+    if minutes < 100:
+        return f"{minutes} min"
+    if minutes < 48 * 60:
+        return f"{minutes // 60} h {minutes % 60} min"
+    return f"{round(minutes / 60 / 24)} days"

@@ -62,7 +62,7 @@ class Job:
         self._retention = Retention(context, self._publisher) if member.keep == "horizon" else None
         self._announcer = Announcer(member.ledger, member.msp_id, member.notify)
         self._unknown_stores = UnknownStores(lambda text: member.notify(with_names(text, member.ledger)))
-        self._missed = MissedRounds(context)
+        self._missed = MissedRounds(context, self._announcer)
         # A committed model is in no store while its validators are still uploading it.
         self._store_outage = StoreOutage(context.task.patience_s + transfer_allowance_s(context.task), member.notify)
 
@@ -134,7 +134,9 @@ class Job:
         validator = self._validator
         self._context.models.cache_record(status.model)
         self._trainer.unseal(status)  # First, because all validators wait for the file.
-        has_acted = any([self._settler.act(status, validator), validator.act(status), self._trainer.act(status)])
+        has_acted = any([self._settler.act(status, validator), validator.act(status)])
+        with self._missed.timing(status):
+            has_acted = self._trainer.act(status) or has_acted
         if has_acted or self._trains_in_background(status):
             self._sign.note_work()
         has_ended = status.finished and not self._settler.pending(status)

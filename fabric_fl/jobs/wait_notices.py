@@ -62,8 +62,8 @@ class Announcer:
         hopeless = [refusal for refusal in refused if refusal.round == number]
         if self._last_round < number:
             self._last_round = number
-            self._report_refusals(status, last_refusals(self._ledger, status))
-        self._report_refusals(status, hopeless)
+            self.report_refusals(status, last_refusals(self._ledger, status))
+        self.report_refusals(status, hopeless)
         if self._has_stopped(status):
             return
         awaited = (Wait("reveal", unpublished),) if unpublished else waits(status)
@@ -93,7 +93,7 @@ class Announcer:
                 self._notify(with_names(f"{name_of(status.task)} " + str(self._stop) + advice, self._ledger))
         return self._stop is not None
 
-    def _report_refusals(self, status: TaskStatus, refused: Iterable[Refusal]) -> None:
+    def report_refusals(self, status: TaskStatus, refused: Iterable[Refusal]) -> None:
         """Notify the user of each rejected update that has not been reported yet."""
         for refusal in refused:
             if refusal not in self._refusals:

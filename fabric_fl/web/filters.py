@@ -10,6 +10,7 @@ from typing import Any
 
 from markupsafe import Markup, escape
 
+from fabric_fl import _text
 from fabric_fl.aggregation.millionths import examples_in, metric_values
 from fabric_fl.ledger.display_names import named as names_in
 from fabric_fl.reporting.history import metric_text
@@ -131,18 +132,7 @@ def local_time(seconds: float) -> datetime.datetime:
 
 def duration(seconds: float | None) -> str:
     """Return a time span as people say it: "40 s", "3 min", "2 h 5 min", "4 days"."""
-    if seconds is None:
-        return NOTHING
-    if seconds < 10:
-        return f"{seconds:.1f} s"
-    if seconds < 100:
-        return f"{seconds:.0f} s"
-    minutes = round(seconds / 60)
-    if minutes < 100:
-        return f"{minutes} min"
-    if minutes < 48 * 60:
-        return f"{minutes // 60} h {minutes % 60} min"
-    return f"{round(minutes / 60 / 24)} days"
+    return NOTHING if seconds is None else _text.duration(seconds)
 
 
 def pretty(value: Any) -> str:

@@ -82,6 +82,7 @@ def scores(
         refused = tuple(all_refusals(session.ledger, task)) if were_refused else ()
         findings = read_score_findings(session.ledger, record, settlements)
     from fabric_fl.reporting.contributions import contributions
+    from fabric_fl.reporting.left_out import left_out_notes
     from fabric_fl.reporting.round_scores import scores_of_round
 
     round_scores = [scores_of_round(record, settlement) for settlement in settlements]
@@ -90,8 +91,8 @@ def scores(
         return
     contributed = contributions(record, settlements)
     _show_totals(record, board, round_scores, contributed)
-    if findings.notes:
-        click.echo("\n" + "\n".join(findings.notes))
+    if notes := (*left_out_notes(board.participants), *findings.notes):
+        click.echo("\n" + "\n".join(notes))
     _show_refusals(refused)
     _show_curves(contributed)
     if settlements:

@@ -18,6 +18,7 @@ from fabric_fl.models import CommittedModel
 from fabric_fl.notebook import plot_contributions, plot_history
 from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.history import metric_text, metrics_of_row, round_metrics, rows_of, stored_models
+from fabric_fl.reporting.left_out import left_out, left_out_notes
 from fabric_fl.reporting.payments import Payment, is_checking_uneven, split_payments
 from fabric_fl.reporting.score_findings import IdleRounds, score_findings
 from fabric_fl.sdk.display import PrintableTable
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
     from fl_chaincode.records import Task
-    from fl_chaincode.responses import ScoredRound
+    from fl_chaincode.responses import ScoreBoard
 
 __all__ = ["History", "Result", "Score", "Scores"]
 
@@ -45,6 +46,7 @@ class Score:
         payment: Tokens that it received, for training and as a validator.
         checking: The part of the payment that was for its work as a validator.
         idle: In how many rounds its updates were zero, copies of earlier ones, or harmful; None if in no round.
+        left_out: In how many of the rounds that selected it its update was missing or excluded.
     """
 
     name: str
@@ -53,6 +55,7 @@ class Score:
     payment: int
     checking: int = 0
     idle: IdleRounds | None = None
+    left_out: int = 0
 
     @property
     def training(self) -> int:
@@ -65,8 +68,8 @@ class Scores(PrintableTable, Mapping[str, Score]):
 
     Attributes:
         note: A sentence that says why no organisation was scored; empty if any was.
-        findings: Sentences that name members whose updates were zero, copies or harmful, and that warn if the scores do
-            not distinguish the members.
+        findings: Sentences that name members whose updates were missing, excluded, zero, copies or harmful, and that
+            warn if the scores do not distinguish the members.
     """
 
     def __init__(
@@ -112,7 +115,7 @@ class Scores(PrintableTable, Mapping[str, Score]):
     def _notes(self) -> Sequence[str]:
         """Return the sentences to print below the table of scores.
 
-        They say why there are no scores, if there are none, and warn of zero, copied or harmful updates.
+        They say why there are no scores, if there are none, and warn of missing, zero, copied or harmful updates.
         """
         return [*super()._notes(), *self.findings]
 
@@ -181,13 +184,14 @@ class Result:
 
         `build` is a function that returns the model as a native object, such as a Keras model or a `torch.nn.Module`.
         """
-        task, rounds = model.task, ledger.scores(model.task.id).rounds
+        task, board = model.task, ledger.scores(model.task.id)
+        rounds = board.rounds
         settled = [scored.settlement for scored in rounds if scored.settlement is not None]
         is_measured = any(settlement.metrics or settlement.scores for settlement in settled)
         openings = list(ledger.records(Opening, {"task": task.id})) if is_measured else []
         earlier = [scored for scored in rounds if scored.j <= model.number]
         rows = rows_of(ledger, earlier, stored_models(ledger, task.id), round_metrics(settled, openings))
-        return cls(model, _read_scores(ledger, task, rounds, openings), History(rows, task), build)
+        return cls(model, _read_scores(ledger, task, board, openings), History(rows, task), build)
 
     @classmethod
     def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
@@ -211,6 +215,11 @@ class Result:
         return self.committed.number
 
     @property
+    def left_out(self) -> dict[str, int]:
+        """By organisation, in how many rounds its update was missing or excluded; empty if every update was used."""
+        return {name: score.left_out for name, score in self.scores.items() if score.left_out}
+
+    @property
     def digest(self) -> str:
         """SHA-256 of the model's file, as on the ledger."""
         return self.committed.digest
@@ -224,7 +233,8 @@ class Result:
         return {"committed": self.committed, "scores": self.scores, "history": self.history, "_build": build}
 
     def __repr__(self) -> str:
-        return f"Result({self.committed.task.id!r}, number={self.number}, digest={self.digest[:12]}…)"
+        lost = f", left_out={self.left_out}" if self.left_out else ""
+        return f"Result({self.committed.task.id!r}, number={self.number}, digest={self.digest[:12]}…{lost})"
 
 
 def _from_task(model: CommittedModel) -> Any:
@@ -253,11 +263,12 @@ def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
     return cells | {"trainers": ", ".join(row["trainers"]), "digest": row["digest"][:12]}
 
 
-def _read_scores(ledger: FLLedger, task: Task, rounds: Sequence[ScoredRound], openings: Sequence[Opening]) -> Scores:
+def _read_scores(ledger: FLLedger, task: Task, board: ScoreBoard, openings: Sequence[Opening]) -> Scores:
     """Return the table of each organisation's contribution and payment in a task, computed from the ledger's records.
 
-    The table also carries warnings, such as about organisations whose updates were zero, copied or harmful.
+    The table also carries warnings, such as about organisations whose updates were missing, zero, copied or harmful.
     """
+    rounds, lost = board.rounds, left_out(board.participants)
     settled = [scored.settlement for scored in rounds if scored.settlement is not None]
     contributed, findings = contributions(task, settled), score_findings(task, settled, openings)
     names = {member.msp_id: member.name for member in ledger.participants()}
@@ -269,7 +280,9 @@ def _read_scores(ledger: FLLedger, task: Task, rounds: Sequence[ScoredRound], op
             paid.total,
             paid.checking,
             findings.idle.get(msp_id),
+            lost.get(msp_id, 0),
         )
         for msp_id, paid in split_payments(task, rounds).items()
     ]
-    return Scores(scores, contributed, task.id, [named(note, distinct(names), ids=False) for note in findings.notes])
+    notes = (*left_out_notes(board.participants), *findings.notes)
+    return Scores(scores, contributed, task.id, [named(note, distinct(names), ids=False) for note in notes])

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from fabric_fl.analyses.presentation import Headline
 from fabric_fl.ledger.mirror import Snapshot
+from fabric_fl.reporting.left_out import left_out_notes
 from fabric_fl.reporting.model_quality import baseline_metrics, terms_of
 from fabric_fl.reporting.revoked import RevokedData, revoked_data
 from fabric_fl.tabular.benefit.creation import why_no_benefit
@@ -54,6 +55,7 @@ class Earnings:
         unscored: A sentence that says why there are no contributions; None if there are.
         plot: The contributions over the rounds; None unless two rounds were scored.
         findings: Whose updates were idle or harmful.
+        left_out: Sentences that name the organisations whose updates were missing or excluded.
     """
 
     pay: queries.Pay
@@ -62,6 +64,7 @@ class Earnings:
     unscored: str | None
     plot: Plot | None
     findings: Findings
+    left_out: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -177,7 +180,8 @@ def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
     )
     paid = sum(share.paid for share in pay.shares)
     plot, findings = _contribution_plot(snapshot, task.id), recent_findings(snapshot, task.id)
-    return Earnings(pay, tuple(rows), paid, scored.unscored, plot, findings)
+    left_out = left_out_notes({share.msp_id: share for share in pay.shares})
+    return Earnings(pay, tuple(rows), paid, scored.unscored, plot, findings, left_out)
 
 
 @until_next_settlement

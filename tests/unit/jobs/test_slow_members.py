@@ -87,3 +87,4 @@ def test_organisations_that_take_turns_in_one_process_are_all_in_the_model(tmp_p
         result = network.train("turns", data, model=[np.zeros(1)], fit=fit)
 
     assert result.model[0] == pytest.approx([3.0])
+    assert result.left_out == {}

@@ -1,6 +1,7 @@
 """The pages around training: home, the list, a comparison, a task's warnings, a payment and the closing report."""
 
 import re
+from functools import partial
 from html import unescape
 from importlib import import_module
 
@@ -270,3 +271,22 @@ def test_a_consortium_without_tokens_is_told_how_to_issue_them(pages, tmp_path):
     with serving(Consortium(), tmp_path) as empty:
         assert "a majority of the consortium runs fabric-fl tokens issue" in read(empty, "/tokens")
     assert "No tokens have been issued" not in read(pages, "/tokens")
+
+
+def test_a_tasks_page_names_the_member_that_was_left_out(pages, tmp_path):
+    scenario, both = Consortium(), (ORG1, ORG2)
+    scenario.create(id="late", budget=0, rounds=1, min_updates=2, scoring={"rule": "none"})
+    for who in both:
+        scenario.submit(who, 1, "late")
+    scenario.vote("close", 1, 0, *both, task="late")
+    scenario.call(ORG1, "rounds:Seal", "late", 1)
+    for act in (scenario.reveal, partial(scenario.attest, included=both)):
+        for who in both:
+            act(who, 1, "late")
+    scenario.call(ORG1, "rounds:Commit", "late", 1, scenario.aggregate(1, both, "late"))
+
+    with serving(scenario, tmp_path) as served:
+        page = read(served, "/tasks/late")
+
+    assert "The update of Lakeview Medical Centre was missing in 1 of 1 round that selected it." in page
+    assert "that selected it" not in read(pages, "/tasks/first")

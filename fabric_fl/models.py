@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import time
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from fabric_fl.aggregation import BlobFile, Layout, ModelBlob, Tensors, read_model, state_size
-from fabric_fl.blobs import BlobReader, BlobUnavailableError
+from fabric_fl.blobs import BlobMissingError, BlobReader, BlobUnavailableError
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.records import Model, Task
 from hlf.osutil.polling import retry_on
 
 _GRACE_S = 10.0  # Validators publish a model after its commit, so an early reader may have to wait for it.
 _POLL_S = 0.05
+_TURN_S = 2.0
+"""Seconds for which a reader waits for its own choice of store, before it asks all."""
 _EXTRA_CACHED_RECORDS = 20
 """Number of model records that are cached in addition to those within the task's horizon."""
 
@@ -145,13 +148,32 @@ class CommittedModels:
         size = state_size(self.layout(number), self._task.server.to_json())
         return ModelFiles(number, model, self._fetch_blob_with_retry(record.state, size, record.attested_by))
 
-    def _fetch_blob_with_retry(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
-        """Fetch a committed blob, and retry for a while if no store has it yet."""
+    def _fetch_blob_with_retry(self, digest: str, size: int, authors: Sequence[str]) -> BlobFile:
+        """Fetch a committed blob, and retry for a while if no store has it yet.
+
+        Organisations that did not compute the blob spread over the stores of its authors, whose lines would otherwise
+        carry it once for every reader. They give their store a moment, or the first to publish would get them all.
+        """
+        task, began = self._task, time.monotonic()
+        authors = self._reader.spread(authors, {*task.trainers, *task.validators} - set(authors))
+        while (
+            authors and self._reader.is_remote(authors[0]) and time.monotonic() < began + min(_TURN_S, self._patience)
+        ):
+            try:
+                return self._fetch_from(digest, size, authors[:1])
+            except BlobUnavailableError as error:
+                if error.reasons.get(authors[0]) != BlobMissingError.code:
+                    break
+            time.sleep(_POLL_S)
         return retry_on(BlobUnavailableError, lambda: self._fetch_blob(digest, size, authors), _POLL_S, self._patience)
 
     def _fetch_blob(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:
         """Fetch a blob by its digest from its authors' or the validators' stores, as a verified local file."""
-        path = self._reader.fetch(digest, size, self.sources(authors))
+        return self._fetch_from(digest, size, self.sources(authors))
+
+    def _fetch_from(self, digest: str, size: int, sources: Iterable[str]) -> BlobFile:
+        """Fetch a blob by its digest from the first of these organisations that has it, as a verified local file."""
+        path = self._reader.fetch(digest, size, sources)
         return BlobFile(path, digest, size, self._reader.verified(digest))
 
     know = cache_record  # Released programs use this name.

@@ -15,6 +15,7 @@ from fabric_fl.blobs.errors import (
 from fabric_fl.blobs.progress import Progress
 from fabric_fl.blobs.reader import BlobReader
 from fabric_fl.blobs.store import BlobStore, StoredBlob
+from fabric_fl.blobs.upload_queue import Priority
 
 __all__ = [
     "BlobCorruptError",
@@ -25,6 +26,7 @@ __all__ = [
     "BlobStoreError",
     "BlobUnavailableError",
     "BlobUnreachableError",
+    "Priority",
     "Progress",
     "StoreDriverError",
     "StoreFullError",

@@ -9,6 +9,7 @@ import stat
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from io import FileIO
 from pathlib import Path
 
 from fabric_fl.aggregation.errors import BlobError
@@ -84,9 +85,10 @@ class Directory:
             return None
         return path if stat.S_ISREG(status.st_mode) and status.st_size == size else None
 
-    def chunks(self, digest: str, size: int) -> Iterator[bytes]:
-        """Yield the bytes of a blob of this size. The caller must verify the digest."""
+    def chunks(self, digest: str, size: int, start: int = 0) -> Iterator[bytes]:
+        """Yield the bytes of a blob of this size, from position `start`. The caller must verify the digest."""
         with self._translate_read_errors(digest), open_blob(self.root / digest, size) as file:
+            file.seek(start)
             while chunk := file.read(CHUNK):
                 yield chunk
 
@@ -101,17 +103,21 @@ class Directory:
         with self._temporary_path(digest) as temporary:
             with temporary.open("wb", buffering=0) as file:
                 for chunk in chunks:
-                    with self._translate_write_errors():
-                        write_all(file, memoryview(chunk))
+                    self.append(file, chunk)
                     hasher.update(chunk)
                     size += len(chunk)
                 if hasher.hexdigest() != digest:
                     raise BlobCorruptError(f"what was sent as {digest} has the digest {hasher.hexdigest()}")
                 if durable:
-                    with self._translate_write_errors():
+                    with self.translate_write_errors():
                         os.fsync(file.fileno())
             self._publish_temporary_file(temporary, digest, durable=durable)
         return size
+
+    def append(self, file: FileIO, chunk: bytes) -> None:
+        """Write a chunk to an open file that is to become a blob of this store."""
+        with self.translate_write_errors():
+            write_all(file, memoryview(chunk))
 
     def write(self, digest: str, data: bytes) -> int:
         """Write a blob from memory and return its size."""
@@ -132,7 +138,7 @@ class Directory:
             with self._translate_read_errors(digest), open_blob(temporary, size) as file:
                 if file_digest(file) != digest:
                     raise BlobCorruptError(f"{path} does not have the digest {digest}")
-                with self._translate_write_errors():
+                with self.translate_write_errors():
                     portability.set_mode(file.fileno(), MODE)
                     os.fsync(file.fileno())
             self._publish_temporary_file(temporary, digest)
@@ -143,12 +149,12 @@ class Directory:
 
         The result is False if the file is on another filesystem, and so cannot be moved.
         """
-        with self._translate_write_errors():
+        with self.translate_write_errors():
             self.root.mkdir(parents=True, exist_ok=True)
         with (
             self._translate_read_errors(digest),
             open_blob(path, path.lstat().st_size) as file,
-            self._translate_write_errors(),
+            self.translate_write_errors(),
         ):
             portability.set_mode(file.fileno(), MODE)
             if durable:
@@ -164,10 +170,10 @@ class Directory:
     def sync(self, digests: Sequence[str]) -> None:
         """Sync these blobs and their directory entries to disk."""
         for digest in digests:
-            with self._translate_write_errors():
+            with self.translate_write_errors():
                 sync(self.root / digest)
         if digests:
-            with self._translate_write_errors():
+            with self.translate_write_errors():
                 sync(self.root)
 
     def delete(self, digest: str) -> None:
@@ -195,7 +201,7 @@ class Directory:
 
     def _publish_temporary_file(self, temporary: Path, digest: str, *, durable: bool = True) -> None:
         """Rename a temporary file to its digest, converting operating system errors to `BlobStoreError`."""
-        with self._translate_write_errors():
+        with self.translate_write_errors():
             self._rename_to_digest(temporary, digest, durable=durable)
 
     def _rename_to_digest(self, path: Path, digest: str, *, durable: bool = True) -> None:
@@ -211,7 +217,7 @@ class Directory:
     @contextmanager
     def _temporary_path(self, digest: str, *, create: bool = True) -> Iterator[Path]:
         """Yield a temporary path in the store. Any file left at that path afterwards is deleted."""
-        with self._translate_write_errors():
+        with self.translate_write_errors():
             self.root.mkdir(parents=True, exist_ok=True)
             descriptor, name = tempfile.mkstemp(dir=self.root, prefix=f".{digest[:16]}-", suffix=".part")
         temporary = Path(name)
@@ -225,7 +231,7 @@ class Directory:
             temporary.unlink(missing_ok=True)
 
     @contextmanager
-    def _translate_write_errors(self) -> Iterator[None]:
+    def translate_write_errors(self) -> Iterator[None]:
         """Convert an `OSError` within this context to `StoreFullError` if space ran out, or else `BlobStoreError`."""
         try:
             yield

@@ -7,7 +7,10 @@ is moved, copied or listed, so permission to get, put and delete objects is enou
 from __future__ import annotations
 
 import http
-from collections.abc import Iterator
+import io
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,11 +25,17 @@ from fabric_fl.blobs.errors import (
     BlobUnreachableError,
     StoreWaitError,
 )
+from fabric_fl.blobs.local import CHUNK
 from fabric_fl.blobs.remote import Remote, transfer_timeout
 from hlf.osutil import http_client
 
 _PART = 32 << 20
-"""Bytes per range request. They are held in memory until they are written to the local copy."""
+"""The most bytes of a range request. They are held in memory until they are written to the local copy."""
+_PART_S = 2.0
+"""Seconds that a range request should take. A broken one is lost, and a running one shows no progress."""
+_UPLOAD_PART = 8 << 20
+"""Bytes per part of an upload to S3, which wants at least 5 MiB, and at most `_MAX_PARTS` parts."""
+_MAX_PARTS = 10_000
 
 _THROTTLING_CODES = {
     *("SlowDown", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequests", "ServerBusy"),
@@ -142,23 +151,25 @@ class Bucket(Remote):
             return False
         return True
 
-    def chunks(self, digest: str, size: int) -> Iterator[bytes]:
-        """Yield the blob's bytes, checking its size. The caller must verify the digest."""
-        position = 0
+    def _stream(self, digest: str, size: int, start: int, deadline: float) -> Iterator[bytes]:
+        """Yield the blob's bytes from `start`, in ranges whose length follows the speed of the line."""
+        position, length = start, min(CHUNK, _PART)
         while position < size:
-            end = position + _PART if size - position > _PART else size + 1  # an extra byte detects an oversized object
+            end = position + length if size - position > length else size + 1  # an extra byte detects a larger object
+            began = time.monotonic()
             part = self._download_byte_range(digest, position, end)
             position += len(part)
-            if position > size:
-                raise BlobCorruptError(f"{self} has more than {size} bytes under {digest}")
             if position < min(end, size):
                 raise BlobCorruptError(f"{self} has {position} bytes under {digest}, not {size}")
+            fitting = int(length * _PART_S / max(time.monotonic() - began, _PART_S / 4))
+            length = min(max(fitting, CHUNK // 4), _PART)
             yield part
+            if position < size and time.monotonic() > deadline + self.retry_s:
+                raise BlobUnreachableError(f"{self} cannot be read: it sends too slowly")
 
     def delete(self, digest: str) -> None:
         """Remove a blob, and its local copy."""
-        self._copies.delete(digest)
-        self._pending_uploads.pop(digest, None)
+        self._forget(digest)
         try:
             self._read(lambda filesystem, path: filesystem.rm_file(path), digest)
         except (BlobMissingError, BlobRefusedError) as error:
@@ -182,6 +193,38 @@ class Bucket(Remote):
             return part
 
         return self._read(get, digest, transfer_timeout(end - start))
+
+    def _send(self, digest: str, source: Path | bytes, size: int) -> Iterable[int]:
+        """Upload a blob: a large one to S3 in parts, between which other uploads can pass, and others in one piece."""
+        driver = driver_of(self._url)
+        if driver is not None and driver.package == "s3fs" and size > 2 * _UPLOAD_PART:
+            return self._send_in_parts(digest, source, size)
+        return super()._send(digest, source, size)
+
+    def _send_in_parts(self, digest: str, source: Path | bytes, size: int) -> Iterator[int]:
+        """Upload a blob as a multipart upload of S3, and yield the size of each part except the last."""
+
+        def call(method: str, count: int = 0, **arguments: Any) -> Any:
+            def request(filesystem: Any, path: str) -> Any:
+                bucket, key, _ = filesystem.split_path(path)
+                return filesystem.call_s3(method, Bucket=bucket, Key=key, **arguments)
+
+            return self._write(request, digest, count)
+
+        length, parts = max(_UPLOAD_PART, -(-size // _MAX_PARTS)), []
+        upload = call("create_multipart_upload")["UploadId"]
+        try:
+            with io.BytesIO(source) if isinstance(source, bytes) else source.open("rb") as file:
+                for number, position in enumerate(range(0, size, length), 1):
+                    answer = call("upload_part", length, UploadId=upload, PartNumber=number, Body=file.read(length))
+                    parts.append({"PartNumber": number, "ETag": answer["ETag"]})
+                    if position + length < size:
+                        yield length
+            call("complete_multipart_upload", size, UploadId=upload, MultipartUpload={"Parts": parts})
+        except BaseException:
+            with suppress(BlobStoreError):  # The smallest policy does not allow it.
+                call("abort_multipart_upload", UploadId=upload)
+            raise
 
     def _put(self, filesystem: Any, source: Path, path: str) -> None:
         """Upload a local file directly to its final name, because uploads to object stores are atomic."""

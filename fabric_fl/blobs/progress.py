@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
+
+_LONG_S = 10.0
+"""Seconds after which a transfer is reported."""
+_REPEAT_S = 60.0
+"""Seconds between two reports of one transfer."""
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -33,26 +41,53 @@ class Progress:
         """The seconds since bytes were last transferred."""
         return time.monotonic() - self.advanced_at
 
+    def __str__(self) -> str:
+        amount = f"{self.done / 1e6:,.1f} of {self.size / 1e6:,.1f} MB"
+        gained, seconds = self.done - self.resumed_from, self.advanced_at - self.started_at
+        if gained <= 0 or seconds <= 0:
+            return amount
+        rate = gained / seconds
+        speed = f"{rate / 1e6:,.1f} MB/s" if rate >= 1e6 else f"{rate / 1e3:.0f} kB/s"
+        left_s = (self.size - self.done) / rate
+        left = f"{left_s:.0f} s" if left_s < 120 else f"{left_s / 60:.0f} min"
+        return f"{amount} at {speed}, about {left} left"
+
 
 class Meter:
-    """The progress of a store's unfinished transfers in one direction. Thread-safe."""
+    """The progress of a store's unfinished transfers in one direction. Thread-safe.
 
-    def __init__(self) -> None:
+    Attributes:
+        notify: Receives a sentence about each long transfer once a minute, in the thread that transfers.
+
+    Args:
+        verb: The sentence's first word, such as "downloads".
+    """
+
+    def __init__(self, verb: str) -> None:
+        self._verb = verb
         self._lock = threading.Lock()
         self._transfers: dict[str, Progress] = {}
+        self._report_at: dict[str, float] = {}
+        self.notify: Callable[[str], None] = _log.warning
 
     def start(self, digest: str, size: int, done: int = 0) -> None:
         """Record that a blob's transfer begins, after `done` bytes of an earlier attempt."""
         now = time.monotonic()
         with self._lock:
             self._transfers[digest] = Progress(digest, size, done, now, now, done)
+            self._report_at[digest] = now + _LONG_S
 
     def advance(self, digest: str, count: int) -> None:
-        """Record that `count` more bytes of a blob were transferred."""
+        """Record that `count` more bytes of a blob were transferred, and report the transfer if that is due."""
+        now = time.monotonic()
         with self._lock:
-            if count > 0 and (known := self._transfers.get(digest)) is not None:
-                done = min(known.size, known.done + count)
-                self._transfers[digest] = replace(known, done=done, advanced_at=time.monotonic())
+            if count <= 0 or (known := self._transfers.get(digest)) is None:
+                return
+            self._transfers[digest] = known = replace(known, done=min(known.size, known.done + count), advanced_at=now)
+            if now < self._report_at[digest] or known.done == known.size:
+                return
+            self._report_at[digest] = now + _REPEAT_S
+        self.notify(f"{self._verb} the blob {digest[:12]}: {known}")
 
     def counted(self, digest: str, chunks: Iterable[bytes]) -> Iterator[bytes]:
         """Yield a blob's chunks, and record each as transferred."""
@@ -64,6 +99,7 @@ class Meter:
         """Forget a transfer that has finished or failed."""
         with self._lock:
             self._transfers.pop(digest, None)
+            self._report_at.pop(digest, None)
 
     def transfers(self) -> tuple[Progress, ...]:
         """Return the progress of all unfinished transfers."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from fabric_fl.aggregation.files import Fingerprint
@@ -73,6 +73,16 @@ class BlobReader:
         raise BlobUnavailableError(
             *(digest, reasons, details), away=away, unknown=self.unknown(sources), remedy=next(iter(remedies), None)
         )
+
+    def spread(self, sources: Sequence[str], readers: Iterable[str]) -> tuple[str, ...]:
+        """Return the sources in this organisation's order, such that each is the first for equally many `readers`."""
+        place = sorted({*readers, self._msp_id}).index(self._msp_id) % max(1, len(sources))
+        return (*sources[place:], *sources[:place])
+
+    def is_remote(self, source: str) -> bool:
+        """Return whether another organisation's store is configured, and is not a directory on this machine."""
+        store = self._others.get(source)
+        return store is not None and not store.is_directory
 
     def progress(self, digest: str) -> Progress | None:
         """Return how far another thread's `fetch` of a blob has come; None if no download of it is running."""

@@ -9,10 +9,11 @@ import hashlib
 import http
 import ipaddress
 import secrets
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
-from functools import cached_property
+from contextlib import contextmanager, suppress
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import unquote_to_bytes, urlsplit, urlunsplit
@@ -21,7 +22,8 @@ import fsspec
 
 from fabric_fl.aggregation.errors import BlobError
 from fabric_fl.aggregation.files import Fingerprint, file_digest, open_blob
-from fabric_fl.blobs.cache import RefCountedCache, temporary_copies
+from fabric_fl.blobs.cache import Copies, RefCountedCache, temporary_copies
+from fabric_fl.blobs.downloads import Downloads, Source
 from fabric_fl.blobs.errors import (
     DELETION_REFUSED,
     BlobCorruptError,
@@ -33,8 +35,9 @@ from fabric_fl.blobs.errors import (
     StoreFullError,
     StoreWaitError,
 )
-from fabric_fl.blobs.local import CHUNK, Directory, file_chunks
-from fabric_fl.blobs.progress import Meter
+from fabric_fl.blobs.local import CHUNK, file_chunks
+from fabric_fl.blobs.progress import Meter, Progress
+from fabric_fl.blobs.upload_queue import Priority, Steps, UploadQueue
 from hlf.osutil import http_client
 
 _TIMEOUT_S = 10.0
@@ -44,6 +47,8 @@ _MIN_BYTES_PER_S = 100_000
 _BACKOFF_S = 15.0
 """Seconds for which no requests are sent to a store after a timeout."""
 _ACCESS_DENIED_STATUSES = (401, 403, 407)
+_BROKEN_CONNECTION_ERRORS = {"ConnectionError", "ClientConnectionError", "ClientPayloadError", "ConnectionClosedError"}
+"""The base classes by which Python, aiohttp and botocore report a connection that broke."""
 
 _Result = TypeVar("_Result")
 
@@ -73,8 +78,13 @@ class Remote:
         self._options = options
         self._backoff_until = 0.0
         self._silence = ""  # the timeout that caused the current backoff
-        self._pending_uploads: dict[str, Path] = {}  # local copies that are not uploaded yet
-        self.uploading = Meter()
+        self._lock = threading.RLock()
+        self._cache: Copies | None = None
+        self._queue = UploadQueue()
+        self._jobs = 0  # the number of open `background_uploads` contexts
+        self._end_uploads: Callable[[], None] = lambda: None
+        self.uploading = Meter("uploads")
+        self.downloads = Downloads(cache or (scratch and scratch / "partial"))
 
     def __str__(self) -> str:
         return self._url.rpartition("@")[2]  # a URL may carry a password
@@ -96,12 +106,15 @@ class Remote:
         opened: tuple[Any, str] = fsspec.core.url_to_fs(url, **{**web, **self._options})
         return opened
 
-    @cached_property
-    def _copies(self) -> Directory:
-        """The local directory that caches this remote store's blobs."""
-        if self._given_cache is not None:
-            return Directory(self._given_cache)
-        return temporary_copies(self) if self._scratch is None else RefCountedCache(self._scratch)
+    @property
+    def _copies(self) -> Copies:
+        """The local directory that caches this remote store's blobs, created at first use."""
+        with self._lock:
+            if self._cache is None and self._given_cache is not None:
+                self._cache = Copies(self._given_cache)
+            elif self._cache is None:
+                self._cache = temporary_copies(self) if self._scratch is None else RefCountedCache(self._scratch)
+            return self._cache
 
     # ---------------------------------------------------------------- reading
 
@@ -122,11 +135,11 @@ class Remote:
         """
         with suppress(BlobMissingError, BlobCorruptError):  # the local copy is missing or damaged, so download the blob
             return self.held(digest, size)
-        self._copies.receive(digest, self.chunks(digest, size))
+        self.downloads.receive(self._copies, digest, size, partial(self.chunks, digest, size), durable=True)
         return self._copies.path(digest, size)
 
     def held(self, digest: str, size: int) -> Path:
-        """Return the path of a blob's verified local copy, without downloading it. Pending uploads are sent first."""
+        """Return the path of a blob's verified local copy, without downloading it. It calls `sync` first."""
         self.sync(())
         if not self._copies.has(digest):
             raise BlobMissingError(f"there is no copy of {digest} here")
@@ -143,47 +156,60 @@ class Remote:
         """Return None, because a remote store's files cannot be read in place."""
         return None
 
-    def chunks(self, digest: str, size: int) -> Iterator[bytes]:
-        """Yield the blob's bytes, never more than `size`. The caller must verify the digest."""
-        deadline = time.monotonic() + transfer_timeout(size)
-        actual = self._read(lambda filesystem, path: filesystem.info(path), digest).get("size")
-        file = self._read(lambda filesystem, path: filesystem.open(path, "rb"), digest)
-        with file:
-            if actual is not None and actual != size:
-                raise BlobCorruptError(f"{self} has {actual} bytes under {digest}, not {size}")
-            left = size
-            while True:
-                chunk = self._read(lambda _, __: file.read(CHUNK), digest, deadline - time.monotonic())
-                if not chunk:
+    def chunks(self, digest: str, size: int, start: int = 0) -> Iterator[bytes]:
+        """Yield the blob's bytes from `start`, never beyond `size`. The caller must verify the digest.
+
+        A connection that breaks is opened again where it broke, provided that it had brought new bytes.
+        """
+        deadline, position = time.monotonic() + transfer_timeout(size - start), start
+        while True:
+            opened_at = position
+            try:
+                for chunk in self._stream(digest, size, position, deadline):
+                    position += len(chunk)
+                    if position > size:
+                        raise BlobCorruptError(f"{self} has more than {size} bytes under {digest}")
+                    yield chunk
+                break
+            except BlobUnreachableError:
+                if position == size:
                     break
-                left -= len(chunk)
-                if left < 0:
-                    raise BlobCorruptError(f"{self} has more than {size} bytes under {digest}")
+                if position == opened_at or time.monotonic() > deadline:
+                    raise
+        if position < size:
+            raise BlobCorruptError(f"{self} ends {digest} after {position} of {size} bytes")
+
+    def _stream(self, digest: str, size: int, start: int, deadline: float) -> Iterator[bytes]:
+        """Yield the bytes of a blob's file from `start`, until it ends or `time.monotonic` passes `deadline`."""
+        actual = self._read(lambda filesystem, path: filesystem.info(path), digest).get("size")
+        if actual is not None and actual != size:
+            raise BlobCorruptError(f"{self} has {actual} bytes under {digest}, not {size}")
+        with self._read(lambda filesystem, path: filesystem.open(path, "rb"), digest) as file:
+            if start:
+                self._read(lambda _, __: file.seek(start), digest)
+            while chunk := self._read(lambda _, __: file.read(CHUNK), digest, deadline - time.monotonic()):
                 yield chunk
-            if left:
-                raise BlobCorruptError(f"{self} ends {digest} after {size - left} of {size} bytes")
 
     # ---------------------------------------------------------------- writing
 
-    def receive(self, digest: str, chunks: Iterable[bytes], *, durable: bool = True) -> int:
-        """Save a blob from a stream of chunks as a verified local copy, upload it, and return its size.
+    def receive(self, digest: str, size: int, source: Source, *, durable: bool = True) -> None:
+        """Download a blob from another store as a verified local copy, queue its upload, and call `sync`.
 
         Raises:
-            BlobCorruptError: The chunks do not match the digest; nothing was kept.
+            BlobCorruptError: The bytes do not match the digest, and were discarded.
             StoreFullError: There is no room; nothing was kept.
             StoreWaitError: The store does not accept writes at the moment. The local copy is kept for the next `sync`.
         """
         self.sync(())
-        size = self._copies.receive(digest, chunks, durable=durable)
-        self._pending_uploads[digest] = self._copies.path(digest, size)
+        self.downloads.receive(self._copies, digest, size, source, durable=durable)
+        self._enqueue(digest, Priority.COPY, self._copies.path(digest, size))
         self.sync(())
-        return size
 
     def write(self, digest: str, data: bytes) -> int:
         """Upload a blob from memory, without keeping a local copy, and return its size."""
         if (present := hashlib.sha256(data).hexdigest()) != digest:
             raise BlobCorruptError(f"what was sent as {digest} has the digest {present}")
-        self._write(lambda filesystem, path: self._pipe(filesystem, path, data), digest, len(data))
+        self._upload_now(digest, data, len(data))
         return len(data)
 
     def put_file(self, digest: str, path: Path) -> int:
@@ -199,7 +225,7 @@ class Remote:
                     raise BlobCorruptError(f"{path} does not have the digest {digest}")
         except BlobError as error:
             raise BlobCorruptError(error.message) from error
-        self._upload_file(digest, path, size)
+        self._upload_now(digest, path, size)
         return size
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
@@ -208,43 +234,78 @@ class Remote:
         A file that cannot be moved there is deleted. The result is always True, which tells `BlobStore.adopt` that it
         need not store the file in another way.
         """
-        self._upload_file(digest, path, path.lstat().st_size)
+        self._upload_now(digest, path, path.lstat().st_size)
         if not self._copies.adopt(digest, path, durable=False):
             path.unlink()
         return True
 
-    def keep(self, digest: str, path: Path) -> Path:
-        """Move an already verified file into the local blob cache, upload it, and return its cached path.
+    def keep(self, digest: str, path: Path, priority: Priority) -> Path:
+        """Move an already verified file into the local blob cache, queue its upload, and return its cached path.
 
         If the store does not accept writes at the moment, the upload is left to the next `sync`.
         """
         size = path.lstat().st_size
+        is_new = not (self._jobs and self._copies.has(digest))  # A cached blob is in the store or in the queue.
+        if is_new and self._jobs:  # The mark comes first, because the file may be the only one of its kind.
+            self._copies.mark_unsent(digest, priority)
         if not self._copies.adopt(digest, path, durable=False):
             self._copies.receive(digest, file_chunks(path, size))
             path.unlink()
-        self._pending_uploads[digest] = copy = self._copies.path(digest, size)
+        copy = self._copies.path(digest, size)
+        if is_new:
+            self._enqueue(digest, priority, copy)
         with suppress(StoreWaitError):
             self.sync(())
         return copy
 
     def sync(self, digests: Sequence[str]) -> None:
-        """Upload to the remote store all blobs that so far exist only in the local cache.
-
-        The argument `digests` is ignored: a blob that has been uploaded is durable already, and needs no syncing.
+        """Upload all queued blobs. While they are uploaded in the background, only sync these blobs to the local disk.
 
         Raises:
             StoreWaitError: The store does not accept writes at the moment.
         """
-        for digest, copy in list(self._pending_uploads.items()):
-            if copy.exists():
-                self._upload_file(digest, copy, copy.lstat().st_size)
-            else:  # the local copy was deleted from outside
-                self._pending_uploads.pop(digest, None)
+        if not self._jobs:
+            self.finish_uploads()
+            return
+        self._queue.raise_if_down()
+        if digests:
+            self._copies.sync_unsent(digests)
+
+    def awaited_uploads(self) -> tuple[Progress, ...]:
+        """Return the progress of the running uploads of blobs that another organisation lacks."""
+        running = self.uploading.transfers()
+        return tuple(upload for upload in running if self._queue.priority(upload.digest) <= Priority.MISSED)
+
+    def finish_uploads(self, stop: threading.Event | None = None) -> None:
+        """Upload all queued blobs; once `stop` is set, only those that another organisation lacks."""
+        while self._queue.step(Priority.MISSED if stop is not None and stop.is_set() else Priority.SPARE):
+            pass
+
+    @contextmanager
+    def background_uploads(self, spare_copies: int) -> Iterator[None]:
+        """Upload queued blobs in a thread within this context, including those that an earlier job left."""
+        with self._lock:
+            copies = self._copies
+            if isinstance(copies, RefCountedCache):
+                copies.spare = max(copies.spare, spare_copies)
+                copies.take_over_unsent()
+            for digest, priority in copies.unsent().items():
+                self._enqueue(digest, Priority(min(priority, Priority.SPARE)), copies.root / digest)
+            if not self._jobs:
+                self._end_uploads = self._queue.start()
+            self._jobs += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._jobs -= 1
+                if not self._jobs:
+                    self._end_uploads()
+                    self._queue.clear()  # The marks on the disk say what is left for the next job.
 
     def delete(self, digest: str) -> None:
         """Remove a blob, and its local copy."""
-        self._copies.delete(digest)
-        self._pending_uploads.pop(digest, None)
+        self._forget(digest)
         try:
             self._read(lambda filesystem, path: filesystem.rm_file(path), digest)
         except BlobMissingError:
@@ -259,14 +320,53 @@ class Remote:
         """Evict the local copy, if there is one, from the operating system's page cache."""
         self._copies.release(digest)
 
-    def _upload_file(self, digest: str, source: Path, size: int) -> None:
-        """Upload a local file as a blob, and remove its digest from the pending uploads."""
+    def _forget(self, digest: str) -> None:
+        """Abandon a blob's upload and download, and delete its local copy."""
+        self._queue.remove(digest)
+        self.downloads.forget(digest)
+        self._copies.delete(digest)
+        self._copies.mark_sent(digest)
+
+    def _enqueue(self, digest: str, priority: Priority, copy: Path) -> None:
+        """Queue the upload of a cached blob. The queue refers to `copy`, which keeps the cache from evicting it."""
+        if self._jobs:
+            self._copies.mark_unsent(digest, priority)
+        self._queue.add(digest, priority, partial(self._upload_copy, digest, copy))
+
+    def _upload_copy(self, digest: str, copy: Path) -> Steps:
+        """Upload a cached blob, unless its file was deleted from outside, or damaged by a power cut."""
+        try:
+            size = copy.lstat().st_size
+            copy = self._copies.path(digest, size)
+        except (FileNotFoundError, BlobMissingError, BlobCorruptError):
+            self._copies.delete(digest)
+        else:
+            yield from self._upload(digest, copy, size)
+        self._copies.mark_sent(digest)
+
+    def _upload_now(self, digest: str, source: Path | bytes, size: int) -> None:
+        """Upload a blob in this thread, ahead of the queue. After a failure, nothing of it is sent later."""
+        with self._queue.paused():
+            for _ in self._upload(digest, source, size):
+                pass
+
+    def _upload(self, digest: str, source: Path | bytes, size: int) -> Steps:
+        """Upload a file or bytes as a blob, and record the progress."""
         self.uploading.start(digest, size)
         try:
-            self._write(lambda filesystem, path: self._put(filesystem, source, path), digest, size)
+            for count in self._send(digest, source, size):
+                self.uploading.advance(digest, count)
+                yield
         finally:
             self.uploading.end(digest)
-        self._pending_uploads.pop(digest, None)
+
+    def _send(self, digest: str, source: Path | bytes, size: int) -> Iterable[int]:
+        """Upload a blob in one piece. A store that takes parts instead yields the size of each, except the last."""
+        if isinstance(source, bytes):
+            self._write(lambda filesystem, path: self._pipe(filesystem, path, source), digest, size)
+        else:
+            self._write(lambda filesystem, path: self._put(filesystem, source, path), digest, size)
+        return ()
 
     def _put(self, filesystem: Any, source: Path, path: str) -> None:
         """Upload a file under a temporary name and then rename it, so that readers never see a partial blob."""
@@ -353,6 +453,9 @@ class Remote:
                 f"the blob store {self} cannot be written: {http_client.failure_reason(error)}",
                 remedy=http_client.trust_remedy(error, self.ca_variable),
             )
+        kinds = {kind.__name__ for cause in http_client.causes(error) for kind in type(cause).__mro__}
+        if kinds & _BROKEN_CONNECTION_ERRORS:
+            return StoreWaitError(f"the blob store {self} cannot be written: the connection broke")
         return BlobStoreError(f"the blob store {self} cannot be written: {type(error).__name__}: {error}")
 
 

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.aggregation.codec import digest as digest_of
 from fabric_fl.aggregation.files import Fingerprint, file_digest, open_blob
+from fabric_fl.blobs.downloads import Downloads
 from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.blobs.errors import BlobStoreError
 from fabric_fl.blobs.local import Directory, file_chunks
-from fabric_fl.blobs.progress import Meter, Progress
+from fabric_fl.blobs.progress import Progress
+from fabric_fl.blobs.upload_queue import Priority
 
 if TYPE_CHECKING:
     from fabric_fl.blobs.remote import Remote
@@ -50,20 +55,23 @@ class BlobStore:
     def __init__(
         self, url: str | Path, *, cache: Path | None = None, scratch: Path | None = None, **options: Any
     ) -> None:
-        self._downloads = Meter()
         local = _LOCAL.fullmatch(str(url))
         if local or "://" not in str(url):
             root = Path(local[1] if local else url)
             self._location, self._server = str(root.resolve()), ""
             self._place: Directory | Remote = Directory(root)
+            self._downloads = Downloads(root)
         else:
             from fabric_fl.blobs.object_stores import Bucket  # with fsspec, which a directory does not need
             from fabric_fl.blobs.remote import Remote
+            from fabric_fl.blobs.web_server import WebServer
 
             self._location = str(url).partition("://")[2].rpartition("@")[2].rstrip("/")
             self._server = next((str(options[name]) for name in _SERVER_OPTIONS if name in options), "")
-            kind = Remote if driver_of(str(url)) is None else Bucket
-            self._place = kind(str(url), cache, scratch, options)
+            is_web = str(url).startswith(("http://", "https://"))
+            kind = WebServer if is_web else Remote if driver_of(str(url)) is None else Bucket
+            self._place = remote = kind(str(url), cache, scratch, options)
+            self._downloads = remote.downloads
 
     def __repr__(self) -> str:
         return f"BlobStore({str(self._place)!r})"
@@ -93,6 +101,8 @@ class BlobStore:
                     digest = file_digest(file)
         except OSError as error:
             raise BlobStoreError(f"{data} cannot be read: {error.strerror}") from error
+        if not isinstance(self._place, Directory):
+            return StoredBlob(digest, self._place.put_file(_require_digest(digest), data))
         stored_size = self._place.put_file(_require_digest(digest), data)
         if stored_size is None:
             stored_size = self._place.receive(digest, file_chunks(data, size))
@@ -101,7 +111,8 @@ class BlobStore:
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
         """Move a file into the store without hashing it, trusting a digest that the caller computed while writing it.
 
-        If the file cannot be moved, it is verified, copied and deleted instead.
+        If the file cannot be moved, it is verified, copied and deleted instead. A remote store has the blob when this
+        returns: it is uploaded ahead of all queued blobs.
 
         Args:
             path: The file, which no longer exists at this path afterwards.
@@ -116,27 +127,62 @@ class BlobStore:
             self.put(path, digest)
             path.unlink()
 
-    def keep(self, path: Path, digest: str, size: int) -> Path:
+    def keep(self, path: Path, digest: str, size: int, priority: Priority = Priority.COPY) -> Path:
         """Move a verified file into the store without waiting for the disk, and return its new local path.
 
-        The blob is guaranteed to be on disk, or uploaded, only after `sync` returns.
+        The blob is guaranteed to be on disk, or uploaded, only after `sync` returns. `priority` gives its place in a
+        remote store's upload queue.
 
         Raises:
             As `put`, except for StoreWaitError.
         """
         if not isinstance(self._place, Directory):
-            return self._place.keep(_require_digest(digest), path)
+            return self._place.keep(_require_digest(digest), path, priority)
         self.adopt(path, digest, durable=False)
         return self.path(digest, size)
 
     def sync(self, digests: Iterable[str]) -> None:
         """Wait until these blobs are synced to disk or, for a remote store, until all pending uploads have finished.
 
+        Within `background_uploads`, it waits for no upload, but only for the local disk.
+
         Raises:
             StoreWaitError: The remote store does not accept writes at the moment.
             BlobStoreError: A blob is missing, or the disk reports an error.
         """
         self._place.sync([_require_digest(digest) for digest in digests])
+
+    @contextmanager
+    def background_uploads(self, notify: Callable[[str], None], spare_copies: int = 0) -> Iterator[None]:
+        """Within this context, upload the blobs of `keep` and `copy_from` in a thread, instead of waiting for them.
+
+        Blobs that are not uploaded at its end, or when the process is killed, stay in `cache` or `scratch`, and the
+        next such context uploads them. A directory has nothing to upload.
+
+        Args:
+            notify: Receives the progress of long transfers meanwhile, from any thread.
+            spare_copies: The number of unused local copies to keep at least, so that none is downloaded twice.
+        """
+        remote = None if isinstance(self._place, Directory) else self._place
+        meters = [self._downloads.meter, *([remote.uploading] if remote else [])]
+        before = [meter.notify for meter in meters]
+        for meter in meters:
+            meter.notify = notify
+        try:
+            with remote.background_uploads(spare_copies) if remote else nullcontext():
+                yield
+        finally:
+            for meter, listener in zip(meters, before, strict=True):
+                meter.notify = listener
+
+    def finish_uploads(self, stop: threading.Event | None = None) -> None:
+        """Wait until all queued blobs are uploaded; once `stop` is set, only for those that others lack.
+
+        Raises:
+            StoreWaitError: The remote store does not accept writes at the moment.
+        """
+        if not isinstance(self._place, Directory):
+            self._place.finish_uploads(stop)
 
     def has(self, digest: str) -> bool:
         """Return whether the store has a file under this digest. The content is verified only when it is read.
@@ -210,10 +256,13 @@ class BlobStore:
             BlobRefusedError: The store does not let this organisation delete.
             BlobUnreachableError: The store does not answer.
         """
-        self._place.delete(_require_digest(digest))
+        self._downloads.forget(_require_digest(digest))
+        self._place.delete(digest)
 
     def copy_from(self, other: BlobStore, digest: str, size: int, *, durable: bool = True) -> None:
         """Stream a blob from another store into this one in chunks, verifying its digest.
+
+        A download from a remote store continues where an earlier one broke, also in another process.
 
         Args:
             other: The source store.
@@ -227,24 +276,24 @@ class BlobStore:
             BlobUnreachableError: The source does not answer.
             StoreFullError: This store is full.
         """
-        self._downloads.start(_require_digest(digest), size)
-        try:
-            chunks = self._downloads.counted(digest, other._place.chunks(digest, size))
-            self._place.receive(digest, chunks, durable=durable)
-        finally:
-            self._downloads.end(digest)
+        _require_digest(digest)
+        source = partial(other._place.chunks, digest, size)
+        if isinstance(self._place, Directory):
+            self._downloads.receive(self._place, digest, size, source, durable=durable)
+        else:
+            self._place.receive(digest, size, source, durable=durable)
 
     def downloads(self) -> tuple[Progress, ...]:
         """Return the progress of the blobs that are being copied into this store at the moment."""
-        return self._downloads.transfers()
+        return self._downloads.meter.transfers()
 
     def uploads(self) -> tuple[Progress, ...]:
-        """Return the progress of the blobs that are being uploaded to this store; none if it is a directory.
+        """Return the progress of the uploads that others may wait for: not of spare copies, and none in a directory.
 
-        A blob is listed only while its upload runs, not while the store rejects it. Drivers report bytes in parts of
-        many megabytes, so `done` grows in steps. An upload that is slower than 100 kB/s fails at its deadline.
+        A blob is listed from the beginning of its upload, and not while the store rejects it. `done` grows in parts of
+        8 MiB on S3, and not at all elsewhere. An upload that is slower than 100 kB/s fails at its deadline.
         """
-        return () if isinstance(self._place, Directory) else self._place.uploading.transfers()
+        return () if isinstance(self._place, Directory) else self._place.awaited_uploads()
 
 
 def _require_digest(digest: str) -> str:

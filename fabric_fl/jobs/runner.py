@@ -21,7 +21,7 @@ from fabric_fl.jobs.roles.settler import SettlerRole
 from fabric_fl.jobs.roles.trainer import TrainerRole
 from fabric_fl.jobs.roles.validator import ValidatorRole
 from fabric_fl.jobs.unknown_stores import UnknownStores
-from fabric_fl.jobs.wait_notices import Announcer, with_names
+from fabric_fl.jobs.wait_notices import Announcer, Waiting, with_names
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.models import CommittedModel
@@ -35,6 +35,7 @@ logger = logging.getLogger(__name__)
 
 _SOON_S = 0.5  # the pause after the job has acted; a step that was already done causes no event to wake it
 _REFUSALS = 5  # the same refusal so often in a row is not a race that reading again resolves
+_MODEL_FILES = 4  # beside its updates, a round uses the model and the state before and after it
 
 
 class Job:
@@ -62,11 +63,17 @@ class Job:
 
     def run(self) -> CommittedModel:
         """Take part until the task has ended or the job is stopped, and return the newest model."""
-        if self._context.task.sending is None or self._member.follow is None:
+        member, task = self._member, self._context.task
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(member.store.background_uploads(self._report_transfer, task.k + _MODEL_FILES))
+            if task.sending is not None and member.follow is not None:
+                # The roles write through it, so that it knows what the copy must have.
+                self._context.ledger = stack.enter_context(member.follow())
             return self._run_main_loop()
-        with self._member.follow() as ledger:
-            self._context.ledger = ledger  # The roles write through it, so that it knows what the copy must have.
-            return self._run_main_loop()
+
+    def _report_transfer(self, progress: str) -> None:
+        """Notify the user of a long transfer's progress."""
+        self._member.notify(Waiting(f"{name_of(self._context.task)} {progress}"))
 
     def _run_main_loop(self) -> CommittedModel:
         """Read the task's status, let each role act and wait for events until the job ends; return the newest model."""
@@ -154,6 +161,7 @@ class Job:
         """Put the locally computed models up to `number` into the blob store, and return model `number`."""
         self._publisher.publish(number)  # committed just before all jobs were stopped, it is in no store yet
         self._publisher.sync()
+        self._member.store.finish_uploads(self._options.stop)
         return self._member.model(self._context.task.id, number)
 
     def _leave(self, status: TaskStatus) -> CommittedModel:
@@ -163,6 +171,7 @@ class Job:
             number = context.ledger.latest_model(context.task.id).j
             self._publisher.publish(number)
             self._publisher.sync()
+            self._member.store.finish_uploads(self._options.stop)
         while True:
             try:
                 model = CommittedModel(

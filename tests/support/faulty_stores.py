@@ -100,10 +100,10 @@ class _Withheld:
     def nearby(self, digest: str, size: int) -> Path | None:
         return None if self._denied(digest) else self._first.nearby(digest, size)
 
-    def chunks(self, digest: str, size: int) -> Iterator[bytes]:
+    def chunks(self, digest: str, size: int, start: int = 0) -> Iterator[bytes]:
         if self._denied(digest):
             raise BlobMissingError(f"it does not have the blob {digest}")
-        yield from self._first._place.chunks(digest, size)
+        yield from self._first._place.chunks(digest, size, start)
 
 
 class SecondFace(BlobStore):
@@ -132,6 +132,6 @@ class _Turned:
         path.write_bytes(b"".join(self.chunks(digest, size)))
         return path
 
-    def chunks(self, digest: str, size: int) -> Iterator[bytes]:
-        for chunk in self._first._place.chunks(digest, size):
+    def chunks(self, digest: str, size: int, start: int = 0) -> Iterator[bytes]:
+        for chunk in self._first._place.chunks(digest, size, start):
             yield chunk[:-1] + bytes([chunk[-1] ^ 1])

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from pathlib import Path
 
-from fabric_fl.blobs import BlobCorruptError
+from fabric_fl.aggregation.files import file_digest, open_blob
+from fabric_fl.blobs import Priority
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import MODEL, STATE
 from fl_chaincode.records import COMMITTED, Model
@@ -47,24 +48,28 @@ class ModelPublisher:
     def publish_model(self, record: Model) -> None:
         """Move a committed round's model and optimiser state from the journal to this organisation's blob store.
 
-        Files whose digest differs from the committed one are discarded.
+        Files whose digest differs from the committed one are discarded. A remote store uploads the others in the
+        background. Only a validator that did not compute the state needs it, so it usually goes last.
         """
-        folder, written = self._context.journal.folder(record.round), self._written.get(record.round, ())
-        for name, digest in ((MODEL, record.digest), (STATE, record.state)):
+        context = self._context
+        folder, written = context.journal.folder(record.round), self._written.get(record.round, ())
+        is_state_needed = not set(context.task.validators) <= set(record.attested_by)
+        for name, digest, priority in (
+            (MODEL, record.digest, Priority.NEEDED),
+            (STATE, record.state, Priority.MISSED if is_state_needed else Priority.SPARE),
+        ):
             path = folder / name
             if digest is None or not path.exists():
                 continue
-            if digest in written:
-                self._context.store.adopt(path, digest, durable=False)
+            if digest in written or _digest_of(path) == digest:
+                context.store.keep(path, digest, path.lstat().st_size, priority)
                 self._unsynced.append(digest)
-                continue
-            with suppress(BlobCorruptError):  # another model than was committed: a dissent, or an attempt
-                self._context.store.put(path, digest)
-            path.unlink()
+            else:  # another model than was committed: a dissent, or an attempt
+                path.unlink()
         self._context.done("published", record.round)
 
     def sync(self) -> None:
-        """Wait until all published files are on disk.
+        """Wait until all published files are on this machine's disk. It does not wait for uploads.
 
         Other organisations can read a model, and train from it, at once. This organisation sends its next transaction
         only when a power cut can no longer lose the files.
@@ -76,3 +81,9 @@ class ModelPublisher:
         """Return the model that a round committed; None if the round was aborted."""
         round_ = self._context.ledger.round(self._context.task.id, number)
         return self._context.models.record(round_.j) if round_.status == COMMITTED else None
+
+
+def _digest_of(path: Path) -> str:
+    """Return the SHA-256 of a file, in hex."""
+    with open_blob(path, path.lstat().st_size) as file:
+        return file_digest(file)

@@ -24,6 +24,7 @@ from bench import (
     fabric,
     files,
     growth,
+    large_model,
     long_task,
     many,
     masking,
@@ -62,7 +63,8 @@ def main() -> None:
 
 def possible() -> list[str]:
     """Return the names of the benchmarks that can run here; report those that lack Flower or Fabric on stderr."""
-    needed = {"flower": (masking.FLOWER in os.environ, f"{masking.FLOWER} names no Python with flwr")}
+    has_flower = (masking.FLOWER in os.environ, f"{masking.FLOWER} names no Python with flwr")
+    needed = dict.fromkeys(("flower", "large model"), has_flower)
     for part in ("rounds on Fabric", "organisations on Fabric"):
         needed[part] = (growth.has_fabric(), "Fabric's peer is not on PATH or in FABRIC_BIN")
     for part, (is_there, reason) in needed.items():
@@ -184,6 +186,8 @@ PARTS: Mapping[str, Callable[[], list[Result]]] = {
     "devices": devices.measure,
     "quality of trees": quality,
     "flower": masking.flower,
+    "large model": large_model.measure,
+    "traffic": large_model.traffic,
 }
 
 

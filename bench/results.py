@@ -19,10 +19,15 @@ ROOT = Path(__file__).parent.parent
 PAGE = FILE.with_name("README.md")
 MANUAL = ROOT / "docs" / "measured.md"
 _WRITTEN = (":!*results.json", ":!*.md", ":!docs/pictures")  # Earlier parts of a run change these files.
-MAIN = ("rounds", "rounds on Fabric", "organisations on Fabric", "scoring", "masked rounds", "page", "waiting")
+MAIN = (
+    *("rounds", "rounds on Fabric", "organisations on Fabric", "scoring", "masked rounds", "page", "waiting"),
+    "large model",
+)
 """The parts that `make bench` measures."""
 _SHOWN = (  # the rows of the page
     *(f"round / TFF round, {size} MB" for size in (0.1, 1, 10, 100)),
+    *(f"round / Flower's, 328 MB at 20 Mbit/s, {bits} bits" for bits in (32, 8)),
+    "round with 3 buckets / upload of one model",
     "masked round / plain round, 10 MB",
     "score phase / round, 1 MB, 8 organisations",
     "round with 200 readers of the page / without, 10 MB",

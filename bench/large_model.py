@@ -1,0 +1,156 @@
+"""Rounds of a large model over slow lines, beside Flower, and the bytes that each organisation moves.
+
+`python -m bench "large model" traffic` records both. `python -m bench.large_model --weights N` tries the first with a
+smaller model on lines that are slower in proportion, or with `--mbit` at another speed, and records nothing.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import socket
+import subprocess
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from statistics import mean
+
+from bench.line_task import LOOPBACK_ONLY, TASK, running
+from bench.lines import Line, relay
+from bench.masking import FLOWER
+from bench.results import ROOT, Result
+from fabric_fl.ledger import FLLedger
+from hlf.osutil.polling import retry_on
+
+WEIGHTS = 82_000_000
+"""As many as distilgpt2 has."""
+MBIT = 20.0
+ROUNDS = 3
+_TARGETS = {32: 1.2, 8: 0.6}
+_MEMORY_IN_MODELS = 50
+"""The free memory, in units of the model's size, with which all three runs can go on at the same time."""
+_TRAFFIC_WEIGHTS = 1_000_000
+_WAITING_WEIGHTS = 25_000_000
+
+
+def measure(weights: int = WEIGHTS, mbit: float = MBIT) -> list[Result]:
+    """Measure a round of three organisations with web servers, with 32 and 8 bits, and divide it by Flower's."""
+    rate = mbit * 1e6 / 8
+    with ThreadPoolExecutor(3 if _free_memory() > _MEMORY_IN_MODELS * 4 * weights else 2) as pool:
+        flower = pool.submit(_flower_round, weights, rate)
+        ours = {bits: pool.submit(_round, weights, rate, bits) for bits in _TARGETS}
+    theirs, version = flower.result()
+    measured = []
+    for bits, target in _TARGETS.items():
+        seconds, line_s = ours[bits].result()
+        note = f"{seconds:.0f} s / {theirs:.0f} s; the bytes alone take {line_s:.0f} s; flwr {version}"
+        name = f"round / Flower's, {4 * weights / 1e6:.0f} MB at {mbit:g} Mbit/s, {bits} bits"
+        measured.append(Result(name, seconds / theirs, target, note=note))
+    return measured
+
+
+def traffic() -> list[Result]:
+    """Measure the bytes that organisations move in a round, and how long a round with buckets waits for uploads."""
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(_upload_wait)
+        moved = [_traffic(count, has_buckets=has_buckets) for has_buckets in (False, True) for count in (3, 10)]
+    return [*(result for results in moved for result in results), waiting.result()]
+
+
+def _round(weights: int, rate: float, bits: int) -> tuple[float, float]:
+    """Return the mean seconds of a round after the first, and the seconds that its bytes take on the busiest line."""
+    lines = [Line(rate, rate) for _ in range(3)]
+    fields = {"bits": bits} if bits != 32 else {}
+    with running(lines, weights, has_buckets=False, rounds=ROUNDS, horizon_rounds=2, **fields) as task:
+        ends = [task.wait_for_model(number) for number in range(1, ROUNDS + 1)]
+        task.wait_for_jobs()
+        _require_all_updates(task.ledger, len(lines))
+    busiest = max(direction.carried for line in lines for direction in (line.up, line.down))
+    return _after_first(ends), busiest / ROUNDS / rate
+
+
+def _flower_round(weights: int, rate: float) -> tuple[float, str]:
+    """Return the mean seconds of Flower's rounds after the first, and its version. Its server has no limit."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    with ExitStack() as stack:
+
+        def start(*arguments: object) -> subprocess.Popen[bytes]:
+            command = [os.environ[FLOWER], "-m", "bench.flower_rounds", *map(str, arguments)]
+            process = subprocess.Popen(command, cwd=ROOT, env=os.environ | LOOPBACK_ONLY, stdout=subprocess.PIPE)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            return process
+
+        server = start("server", port, weights, 3, ROUNDS)
+        retry_on(OSError, lambda: socket.create_connection(("127.0.0.1", port)).close(), 0.5, 300)
+        for seed in range(3):
+            start("client", stack.enter_context(relay(port, Line(rate, rate))), seed)
+        answer = json.loads(server.communicate()[0])
+    return _after_first(answer["ends"]), answer["version"]
+
+
+def _traffic(count: int, *, has_buckets: bool) -> list[Result]:
+    """Return the bytes up and down of a mean round, in models' sizes, for the busiest member of each role."""
+    lines = [Line() for _ in range(count)]
+    with running(lines, _TRAFFIC_WEIGHTS, has_buckets=has_buckets, rounds=ROUNDS) as task:
+        task.wait_for_jobs()
+        _require_all_updates(task.ledger, count)
+        record = task.ledger.task(TASK)
+    roles: dict[str, list[Line]] = {}
+    for number, line in enumerate(lines, 1):
+        roles.setdefault("validator" if f"Org{number}MSP" in record.validators else "other trainer", []).append(line)
+    measured, size = [], record.model.size
+    for role, members in roles.items():
+        up = [line.up.carried / size / ROUNDS for line in members]
+        down = [(line.down.carried / size - has_buckets) / ROUNDS for line in members]  # without the initial model
+        for direction, moved in (("up", up), ("down", down)):
+            name = f"traffic / model: {count} {'buckets' if has_buckets else 'web servers'}, {role}, {direction}"
+            measured.append(Result(name, max(moved), note=f"least {min(moved):.1f}, mean {mean(moved):.1f}"))
+    return measured
+
+
+def _upload_wait() -> Result:
+    """Return the time of a round with three buckets, if only uploads are slow, divided by one model's upload."""
+    rate = MBIT * 1e6 / 8
+    with running([Line(up=rate) for _ in range(3)], _WAITING_WEIGHTS, has_buckets=True, rounds=ROUNDS) as task:
+        seconds = _after_first([task.wait_for_model(number) for number in range(1, ROUNDS + 1)])
+        _require_all_updates(task.ledger, 3)
+    upload_s = 4 * _WAITING_WEIGHTS / rate
+    note = f"{seconds:.0f} s / {upload_s:.0f} s; {4 * _WAITING_WEIGHTS / 1e6:.0f} MB, {MBIT:g} Mbit/s up, no limit down"
+    return Result("round with 3 buckets / upload of one model", seconds / upload_s, note=note)
+
+
+def _require_all_updates(ledger: FLLedger, count: int) -> None:
+    """Raise `RuntimeError` if a model lacks an update, because such a round would seem too cheap."""
+    included = [len(ledger.model(TASK, number).included) for number in range(1, ROUNDS + 1)]
+    if set(included) != {count}:
+        raise RuntimeError(f"the models have {included} updates of {count}")
+
+
+def _after_first(ends: Sequence[float]) -> float:
+    """Return the mean duration of the rounds after the first, given the time at which each ended."""
+    return (ends[-1] - ends[0]) / (len(ends) - 1)
+
+
+def _free_memory() -> int:
+    """Return the bytes of memory that new processes can use."""
+    return 1024 * int(Path("/proc/meminfo").read_text().partition("MemAvailable:")[2].split()[0])
+
+
+def main() -> None:
+    """Try the comparison with Flower at another size, and print the results."""
+    parser = argparse.ArgumentParser(prog="python -m bench.large_model", description=__doc__)
+    parser.add_argument("--weights", type=int, default=WEIGHTS, help="the model's number of weights")
+    parser.add_argument("--mbit", type=float, help="the speed of each line, in Mbit/s each way")
+    given = parser.parse_args()
+    if FLOWER not in os.environ:
+        parser.error(f"set {FLOWER} to the Python of an environment with flwr")
+    for result in measure(given.weights, given.mbit or MBIT * given.weights / WEIGHTS):
+        print(f"{result.name}: {result.value:.2f} ({result.note})")
+
+
+if __name__ == "__main__":
+    main()

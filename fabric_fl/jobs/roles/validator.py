@@ -136,6 +136,7 @@ class ValidatorRole:
         )  # whose validators may have been voted out since
         if me in status.task.validators or any(me in open_round.validators for open_round in (round_, *unsettled)):
             self._publisher.publish(status.head.j)
+            self._finish_overtaken_round(status)
         if round_.number != self._round:
             self._round = round_.number
             self._patience.reset()
@@ -156,6 +157,27 @@ class ValidatorRole:
         The attestation is evidence that this validator agrees or disagrees with the committed model. Return False,
         without attesting, if an update can no longer be read.
         """
+        known = self._recompute(round_, status)
+        if known is None:
+            return False
+        self._attest(round_, known, None, status)
+        self._publisher.publish_model(self._context.models.record(round_.j))
+        return True
+
+    def _finish_overtaken_round(self, status: TaskStatus) -> None:
+        """Compute the newest model here, if the others committed it while this validator was downloading its updates.
+
+        Otherwise it would download the model and the state as well, and so be late for every further round.
+        """
+        record = status.model
+        is_computed = any(number == record.round for number, _ in self._computed)
+        if self._fetcher.fetching and record.round == self._round and not is_computed:
+            round_ = self._context.ledger.round(status.task.id, record.round)
+            if self._recompute(round_, status) is not None:
+                self._publisher.publish_model(record)
+
+    def _recompute(self, round_: Round, status: TaskStatus) -> Computation | None:
+        """Return the aggregation of a committed round's updates; None if one of them can no longer be read."""
         self._publisher.publish(round_.j - 1)  # what this round started from, perhaps in no other store any more
         self._context.models.layout(status.head.j)  # past the horizon there are no models to learn it from
         submitted = self._context.ledger.updates(self._context.task.id, round_.number)
@@ -168,13 +190,11 @@ class ValidatorRole:
         candidates = (*record.included, *record.refused)
         updates = self._gather_updates(round_, candidates, reveals, copying=False)
         if len(updates) < len(candidates):
-            return False
+            return None
         known = self._computed.get((round_.number, round_.attempt))
         if known is None or not known.is_of(candidates):  # a sum without what has arrived since would be a dissent
             known = self._aggregate_updates(round_, updates)
-        self._attest(round_, known, None, status)
-        self._publisher.publish_model(record)
-        return True
+        return known
 
     # ---------------------------------------------------------------- while updates come in
 

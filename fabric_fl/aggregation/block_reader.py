@@ -19,6 +19,7 @@ from fabric_fl.aggregation.quantisation import Int32, Int64
 from fabric_fl.aggregation.robust import Rule
 from fabric_fl.aggregation.server_optimizers import server_step
 from fabric_fl.aggregation.streams import StartStream, UpdateStream
+from fabric_fl.aggregation.values import ValueReader
 from fabric_fl.aggregation.weighted_sum import Adder
 from fl_chaincode.specification import GROUP_INCOMPLETE, MASK_SUM_INVALID
 
@@ -76,6 +77,7 @@ class UpdatePass:
             self._streams = [
                 stack.enter_context(closing(UpdateStream(update, inputs, self.layout))) for update in updates
             ]
+            self._readers = [ValueReader(stream.read) for stream in self._streams]
             self._open = stack.pop_all()
         # Whether all updates are valid in the blocks checked so far. Once False, it stays False.
         self._usable = True
@@ -141,7 +143,7 @@ class UpdatePass:
         Raises:
             AggregationError: FL-AGGREGATE-UNAVAILABLE, or an error raised by a step.
         """
-        reading = [self._read_step(index, stream) for index, stream in enumerate(self._streams)]
+        reading = [self._read_step(index, reader) for index, reader in enumerate(self._readers)]
         if not self.start.trusted:
             reading.append(Step(lambda number: self.start.verify(number, len(self.blocks))))
         checking = Step(self._check_block, ordered=False)
@@ -174,14 +176,11 @@ class UpdatePass:
                     refused |= dict.fromkeys(row, MASK_SUM_INVALID)
         return refused
 
-    def _read_step(self, index: int, stream: UpdateStream) -> Step:
+    def _read_step(self, index: int, reader: ValueReader) -> Step:
         """Return the pipeline step that reads the next slice of one update's values from its file into a buffer."""
-        views = [read[index].view(np.uint8).data for read in self._read]
-        size = len(views[0])
 
         def read(number: int) -> None:
-            view, length = views[self.buffer_index(number)], 4 * self.blocks[number][1]
-            stream.read(view if length == size else view[:length])
+            reader.read(self._read[self.buffer_index(number), index, : self.blocks[number][1]])
 
         return Step(read)
 

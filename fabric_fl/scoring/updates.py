@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import cache
-from io import FileIO
 
 import numpy as np
 import numpy.typing as npt
 from threadpoolctl import ThreadpoolController
 
-from fabric_fl.aggregation import BlobError, BlobFile, ModelBlob, UpdateInput, read_model
-from fabric_fl.aggregation.files import open_blob, read_into
+from fabric_fl.aggregation import BlobFile, ModelBlob, UpdateInput, read_model
 from fabric_fl.aggregation.masking.sums import Group
+from fabric_fl.aggregation.quantisation import Int32
+from fabric_fl.aggregation.values import open_values
 
 Float64 = npt.NDArray[np.float64]
 Float32 = npt.NDArray[np.float32]
@@ -146,9 +146,7 @@ class _FileBlocks(Collection[Block]):
     def __init__(self, rows: tuple[Row, ...], size: int, bound: int | None) -> None:
         self._rows = rows
         self._size = size
-        self._groups = (
-            None if bound is None else [Group([update.num_examples for update in row], bound) for row in rows]
-        )
+        self._bound = bound
 
     def __len__(self) -> int:
         return math.ceil(self._size / BLOCK)
@@ -158,48 +156,29 @@ class _FileBlocks(Collection[Block]):
 
     def __iter__(self) -> Iterator[Block]:
         with ExitStack() as stack:
-            files = [
-                [stack.enter_context(closing(self._open_at_values(update))) for update in row] for row in self._rows
-            ]
+            rows = [stack.enter_context(closing(self._slices(row, BLOCK))) for row in self._rows]
             for start in range(0, self._size, BLOCK):
-                q = np.empty((len(files), min(BLOCK, self._size - start)), np.int32)
-                for index, members in enumerate(files):
-                    self._read_next_values(index, members, q[index])
-                yield start, q.astype(np.float32)
+                q = np.empty((len(rows), min(BLOCK, self._size - start)), np.float32)
+                for index, slices in enumerate(rows):
+                    q[index] = next(slices)
+                yield start, q
 
     def read(self, index: int, values: Float32) -> None:
-        """Read row `index` of the matrix of updates from its files into the array `values`.
+        """Read row `index` of the matrix of updates from its files into the array `values`."""
+        for number, part in enumerate(self._slices(self._rows[index], _PIECE)):
+            values[number * _PIECE : (number + 1) * _PIECE] = part
 
-        A row is one update or, with secure aggregation, the mean of one group's updates.
-        """
+    def _slices(self, row: Row, length: int) -> Generator[Int32, None, None]:
+        """Yield one update, or the mean of a masking group's updates, in slices that share one buffer."""
         with ExitStack() as stack:
-            members = [stack.enter_context(closing(self._open_at_values(update))) for update in self._rows[index]]
-            q = np.empty(min(_PIECE, self._size), np.int32)
-            for start in range(0, self._size, _PIECE):
-                part = q[: self._size - start]
-                self._read_next_values(index, members, part)
-                values[start : start + _PIECE] = part
-
-    def _read_next_values(self, index: int, members: Sequence[FileIO], q: npt.NDArray[np.int32]) -> None:
-        """Read the next values of one update into `q`; for a masking group, the mean of its members' updates."""
-        if self._groups is None:
-            _read_one_row_per_file(members, q[np.newaxis])
-        else:
-            masked = np.empty((len(members), len(q)), np.int32)
-            _read_one_row_per_file(members, masked)
-            self._groups[index].mean(masked, q)
-
-    def _open_at_values(self, update: UpdateInput) -> FileIO:
-        """Open an update's file, positioned at its first value."""
-        if update.path is None:
-            raise BlobError(f"the update of {update.participant} is not here", code="FL-BLOB-UNREADABLE")
-        file = open_blob(update.path, update.size)
-        file.seek(update.size - 4 * self._size)  # the values are a blob's last bytes
-        return file
-
-
-def _read_one_row_per_file(files: Sequence[FileIO], rows: npt.NDArray[np.int32]) -> None:
-    """Fill each row of a matrix with the next values of the matching update file; raise BlobError if one is short."""
-    for file, row in zip(files, rows, strict=True):
-        if not read_into(file, row.view(np.uint8).data):
-            raise BlobError("an update ends too early", code="FL-BLOB-SIZE")
+            readers = [stack.enter_context(open_values(update)) for update in row]
+            weights = [update.num_examples for update in row]
+            group = None if self._bound is None else Group(weights, self._bound)
+            buffer = np.empty((len(row) + 1, min(length, self._size)), np.int32)
+            for start in range(0, self._size, length):
+                members, mean = buffer[:-1, : self._size - start], buffer[-1, : self._size - start]
+                for reader, values in zip(readers, members, strict=True):
+                    reader.read(values)
+                if group is not None:
+                    group.mean(members, mean)
+                yield members[0] if group is None else mean

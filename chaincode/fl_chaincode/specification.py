@@ -153,6 +153,11 @@ class QuantisationSpec(Value):
     bound: int
 
 
+def narrow_bits(*, is_masked: bool) -> int:
+    """Return the only value below 32 that a task's `bits` can have."""
+    return 16 if is_masked else 8
+
+
 @dataclass(frozen=True)
 class AggregationSpec(Options):
     """The rule that combines a round's updates, such as ``{"rule": "median"}``, with the options that `RULES` lists.
@@ -323,7 +328,7 @@ class Task(Record):
     "training":{…},"server":{…},"quantisation":{…},"max_examples","aggregation":{…},"scoring":{…},"budget",
     "horizon_rounds","sponsor":msp,"purpose":id|null,"stop":{…}|null,"data":text,"start":"joined",
     "masking":{…},"metrics":[name],"worst":int,"privacy":{…},"crossing":{…},"worth":"none","series":id,"seed":int,
-    "own":[pattern],"sending":"sealed"}``
+    "own":[pattern],"sending":"sealed","bits":8|16}``
 
     `q` is the validators' quorum, and `k` the number of trainers selected for a round. `sponsor` is the creator: it is
     not part of the argument of tasks:Create, but taken from the caller. The fields from `purpose` on are optional. If
@@ -357,6 +362,7 @@ class Task(Record):
         "seed",
         "own",
         "sending",
+        "bits",
     )
 
     id: str
@@ -391,6 +397,14 @@ class Task(Record):
     seed: int | None = None  # replaces the id in the selection of trainers and in the order of their examples
     own: tuple[str, ...] | None = None  # patterns of the weights that stay with each trainer; no rule reads them
     sending: str | None = None  # "sealed": an update takes one transaction: see single_step_updates.py
+    bits: int | None = None  # the width of an update's values: 8 if plain, 16 if masked; unset: 32; no rule reads it
+
+    def bits_for(self, j: int) -> int:
+        """Return the width of the values in the updates for model `j`.
+
+        Masks with 16 bits take their scale from the last committed change, so the first model needs 32.
+        """
+        return 32 if self.bits is None or (self.masking is not None and j == 1) else self.bits
 
     @property
     def lot(self) -> str:

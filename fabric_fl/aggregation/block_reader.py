@@ -13,7 +13,7 @@ import numpy as np
 from fabric_fl.aggregation import pipeline, quantisation
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.inputs import RoundInputs, UpdateInput
-from fabric_fl.aggregation.masking.sums import Group
+from fabric_fl.aggregation.masking.sums import masked_group
 from fabric_fl.aggregation.pipeline import Step
 from fabric_fl.aggregation.quantisation import Int32, Int64
 from fabric_fl.aggregation.robust import Rule
@@ -77,7 +77,7 @@ class UpdatePass:
             self._streams = [
                 stack.enter_context(closing(UpdateStream(update, inputs, self.layout))) for update in updates
             ]
-            self._readers = [ValueReader(stream.read) for stream in self._streams]
+            self._readers = [ValueReader(stream.read, inputs.bits, self.layout) for stream in self._streams]
             self._open = stack.pop_all()
         # Whether all updates are valid in the blocks checked so far. Once False, it stays False.
         self._usable = True
@@ -87,7 +87,11 @@ class UpdatePass:
         self.blocks = _blocks(size, min(max_length, max(MIN_BLOCK, BUFFER // len(updates))), self.threads)
         longest = self.blocks[0][1]
         self._read = np.empty((self.threads, len(updates), longest), np.int32)
-        self._groups = [Group([update.num_examples for update in row], inputs.bound) for row in rows if inputs.groups]
+        shifts = (reader.shifts for reader in self._readers)
+        self._groups = [
+            masked_group([update.num_examples for update in row], [next(shifts) for _ in row], self.layout, self._bound)
+            for row in (rows if inputs.groups else ())
+        ]
         self._q = np.empty((self.threads, len(rows), longest), np.int32) if self._groups else self._read
         self._mismasked: set[int] = set()  # indices into `rows`
         self._totals = np.empty((self.threads, longest), np.int64)
@@ -190,12 +194,13 @@ class UpdatePass:
         Summing the members' masked updates cancels their masks, so a group with a missing or rejected update is
         skipped. A group whose sum honest members could not have produced is marked as invalid.
         """
-        buffer, length, first = self.buffer_index(number), self.blocks[number][1], 0
+        buffer, (start, length), first = self.buffer_index(number), self.blocks[number], 0
         for index, (group, row) in enumerate(zip(self._groups, self.rows, strict=True)):
             members = slice(first, first + len(row))
             first += len(row)
             is_complete = all(stream.usable for stream in self._streams[members])
-            if is_complete and not group.mean(self._read[buffer, members, :length], self._q[buffer, index, :length]):
+            masked, mean = self._read[buffer, members, :length], self._q[buffer, index, :length]
+            if is_complete and not group.mean(masked, mean, start):
                 self._mismasked.add(index)
                 self._usable = False
 

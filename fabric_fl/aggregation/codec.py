@@ -25,9 +25,14 @@ _SHIFT = re.compile(r"0|[1-9][0-9]?")
 ANY_SALT = "0" * 64
 """Placeholder for the salt in the header that a validator expects, because the ledger does not record the salt."""
 _SALT = re.compile(rb'"salt":"[0-9a-f]{64}"')
+_BITS = re.compile(rb'"bits":"(8|16)"')
+PACKED = 64
+"""How many values of an update with 8 bits share a shift."""
 DTYPES: dict[str, np.dtype[Any]] = {
     "F32": np.dtype("<f4"),
     "F64": np.dtype("<f8"),
+    "I8": np.dtype("i1"),
+    "I16": np.dtype("<i2"),
     "I32": np.dtype("<i4"),
     "I64": np.dtype("<i8"),
 }
@@ -40,6 +45,7 @@ class UpdateHeader:
     Attributes:
         salt: 32 random bytes in hex, if the digest is published before the file. Without a salt, a very small update
             could be recovered from its digest by brute force. The salt is stored only in the file.
+        bits: The width of the values in the file: 32, or 8 in a plain task, or 16 in a masked one.
     """
 
     task: str
@@ -49,9 +55,11 @@ class UpdateHeader:
     num_examples: int
     f: int
     salt: str | None = None
+    bits: int = 32
 
     def metadata(self) -> dict[str, str]:
         """Return the header's fields as the strings that a safetensors file stores under `__metadata__`."""
+        optional = {"salt": self.salt, "bits": None if self.bits == 32 else str(self.bits)}
         return {
             "kind": "update",
             "schema": SCHEMA,
@@ -61,7 +69,7 @@ class UpdateHeader:
             "base": self.base,
             "num_examples": str(self.num_examples),
             "f": str(self.f),
-        } | ({} if self.salt is None else {"salt": self.salt})
+        } | {name: value for name, value in optional.items() if value is not None}
 
     @classmethod
     def from_metadata(cls, metadata: Mapping[str, str]) -> UpdateHeader:
@@ -79,6 +87,7 @@ class UpdateHeader:
                 num_examples=int(metadata["num_examples"]),
                 f=int(metadata["f"]),
                 salt=metadata.get("salt"),
+                bits={None: 32, "16": 16, "8": 8}[metadata.get("bits")],
             )
         except (KeyError, ValueError) as error:
             raise BlobError(f"the update's header is incomplete: {error}", code=HEADER) from error
@@ -89,21 +98,25 @@ class UpdateHeader:
 
 @dataclass(frozen=True)
 class UpdateBlob:
-    """A participant's quantised update, int32: read by the task's validators, never written to the ledger."""
+    """A participant's quantised update: read by the task's validators, never written to the ledger.
+
+    Its tensors are int32 in the model's layout or, with 8 bits, as `stored_layout` describes them.
+    """
 
     header: UpdateHeader
     tensors: Tensors
 
     def __post_init__(self) -> None:
-        _require_dtype_and_finite(self.tensors, np.int32)
+        _require_stored_form(self.header, self.tensors, narrow=8)
 
 
 @dataclass(frozen=True)
 class MaskedBlob:
-    """A member's weighted and masked update for secure aggregation, int32; see `fabric_fl.aggregation.masking`.
+    """A member's weighted and masked update for secure aggregation; see `fabric_fl.aggregation.masking`.
 
     Without the rest of its group it reveals nothing about the update, so anyone may read it. `shift` is the number of
-    bits by which the values are scaled down.
+    bits by which the values are scaled down. Its tensors are int32 in the model's layout or, with 16 bits, as
+    `stored_layout` describes them, and then `shift` is 0.
     """
 
     header: UpdateHeader
@@ -111,7 +124,7 @@ class MaskedBlob:
     tensors: Tensors
 
     def __post_init__(self) -> None:
-        _require_dtype_and_finite(self.tensors, np.int32)
+        _require_stored_form(self.header, self.tensors, narrow=16)
 
 
 @dataclass(frozen=True)
@@ -187,9 +200,36 @@ def state_header(layout: Layout, slots: tuple[str, ...]) -> Header:
     return Header("F64", tuple(entries), {"kind": "state", "schema": SCHEMA})
 
 
+def stored_layout(layout: Layout, bits: int) -> Layout:
+    """Return the names and shapes of the tensors in the file of an update to a model with this layout.
+
+    With 8 bits, there is one tensor of int8, whose rows are a shift followed by 64 values. With 16 bits, there are two
+    of int16: a shift for each of the model's tensors, and all values. With 32 bits, they are the model's own.
+    """
+    return layout if bits == 32 else _narrow_layout(bits, len(layout.names), layout.size)
+
+
+def _narrow_layout(bits: int, tensors: int, size: int) -> Layout:
+    """Return the `stored_layout` with 8 or 16 bits, for a model with so many tensors and elements."""
+    if bits == 8:
+        return Layout(("000:blocks",), ((-(-size // PACKED), 1 + PACKED),))
+    return Layout(("000:shifts", "001:values"), ((tensors,), (size,)))
+
+
 def update_header(header: UpdateHeader, layout: Layout) -> Header:
-    """Return the canonical file header of an update with this metadata and layout."""
-    return Header("I32", tuple(zip(layout.names, layout.shapes, strict=True)), header.metadata())
+    """Return the canonical file header of an update with this metadata, to a model with this layout."""
+    return _stored_header(header, stored_layout(layout, header.bits))
+
+
+def _stored_header(header: UpdateHeader, stored: Layout, shift: int | None = None) -> Header:
+    """Return the file header of an update, given the tensors in its file. Only a masked update has a `shift`."""
+    metadata = header.metadata() | ({} if shift is None else {"kind": "masked", "shift": str(shift)})
+    return Header(f"I{header.bits}", tuple(zip(stored.names, stored.shapes, strict=True)), metadata)
+
+
+def bits_in_header(encoded: bytes) -> int:
+    """Return the width of the values that a valid update's encoded header states, without parsing all of it."""
+    return int(found[1]) if (found := _BITS.search(encoded)) else 32
 
 
 def with_any_salt(encoded: bytes) -> bytes:
@@ -202,12 +242,11 @@ def with_any_salt(encoded: bytes) -> bytes:
 
 
 def masked_header(header: UpdateHeader, shift: int, layout: Layout) -> Header:
-    """Return the canonical safetensors header of an int32 update that is masked for secure aggregation.
+    """Return the canonical safetensors header of an update that is masked for secure aggregation.
 
-    `shift` is the number of bits by which its values were scaled down, and `layout` has its tensors' names and shapes.
+    `shift` is the number of bits by which its values were scaled down, and `layout` is that of the model.
     """
-    metadata = header.metadata() | {"kind": "masked", "shift": str(shift)}
-    return Header("I32", tuple(zip(layout.names, layout.shapes, strict=True)), metadata)
+    return _stored_header(header, stored_layout(layout, header.bits), shift)
 
 
 def masked_update_header(header: UpdateHeader, layout: Layout) -> Header:
@@ -234,9 +273,9 @@ def chunks(blob: Blob) -> Iterator[bytes | memoryview]:
     elif isinstance(blob, ModelBlob):
         header, arrays = model_header(blob.tensors.layout), blob.tensors.arrays()
     elif isinstance(blob, MaskedBlob):
-        header, arrays = masked_header(blob.header, blob.shift, blob.tensors.layout), blob.tensors.arrays()
+        header, arrays = _stored_header(blob.header, blob.tensors.layout, blob.shift), blob.tensors.arrays()
     else:
-        make = update_header if isinstance(blob, UpdateBlob) else masked_update_header
+        make = _stored_header if isinstance(blob, UpdateBlob) else masked_update_header
         header, arrays = make(blob.header, blob.tensors.layout), blob.tensors.arrays()
     yield header.encode()
     for array in arrays:
@@ -287,7 +326,7 @@ def decode_update(data: bytes | memoryview) -> UpdateBlob:
 
 
 def decode_masked(data: bytes | memoryview) -> MaskedBlob:
-    """Decode a masked int32 update of secure aggregation from safetensors bytes, or raise BlobError."""
+    """Decode a masked update of secure aggregation from safetensors bytes, or raise BlobError."""
     return _require_blob_type(decode(data), MaskedBlob)
 
 
@@ -316,9 +355,10 @@ def read_layout(header: Header) -> tuple[Layout, tuple[str, ...]]:
         if kind == "model":
             expected = model_header(layout)
         elif kind == "update":
-            expected = update_header(UpdateHeader.from_metadata(header.metadata), layout)
+            expected = _stored_header(UpdateHeader.from_metadata(header.metadata), layout)
         elif kind == "masked":
-            expected = masked_header(*_parse_masked_metadata(header), layout)
+            facts, shift = _parse_masked_metadata(header)
+            expected = _stored_header(facts, layout, shift)
         elif kind == "masked-update":
             expected = masked_update_header(_parse_shares_metadata(header), layout)
         else:
@@ -365,6 +405,17 @@ def _require_blob_type(blob: Blob, kind: type[_B]) -> _B:
     if not isinstance(blob, kind):
         raise BlobError(f"a {type(blob).__name__}, where a {kind.__name__} is needed", code=HEADER)
     return blob
+
+
+def _require_stored_form(header: UpdateHeader, tensors: Tensors, narrow: int) -> None:
+    """Raise BlobError unless an update has 32 or `narrow` bits, and the tensors that its width requires."""
+    if header.bits not in (32, narrow):
+        raise BlobError(f"this kind of update has 32 or {narrow} bits, not {header.bits}", code=HEADER)
+    _require_dtype_and_finite(tensors, DTYPES[f"I{header.bits}"].type)
+    first, last = prod(tensors.shapes[0]), prod(tensors.shapes[-1])
+    size = last // (1 + PACKED) * PACKED if narrow == 8 else last
+    if header.bits == narrow and tensors.layout != _narrow_layout(narrow, first, size):
+        raise BlobError(f"these are not the tensors of an update with {narrow} bits", code="FL-BLOB-SHAPE")
 
 
 def _require_dtype_and_finite(tensors: Tensors, dtype: type[np.generic]) -> None:

@@ -27,7 +27,7 @@ HEADER_LIMIT = 1 << 20
 MAX_RANK = 16
 """Maximum number of axes. It is checked first, because multiplying thousands of hostile axis lengths is slow."""
 
-ITEM_SIZE: dict[str, int] = {"F32": 4, "F64": 8, "I32": 4, "I64": 8}
+ITEM_SIZE: dict[str, int] = {"F32": 4, "F64": 8, "I8": 1, "I16": 2, "I32": 4, "I64": 8}
 _VALUE = re.compile(r"[ !#-\[\]-~]{0,256}")
 
 _CANONICAL = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=True)

@@ -59,6 +59,7 @@ class RoundInputs:
             secret_shares.py.
         is_salted: Whether each update file has a random salt in its header, because its digest is published before the
             file (`sending: sealed`).
+        bits: The width of the values in this round's updates; see `Task.bits_for`.
     """
 
     task: str
@@ -76,11 +77,14 @@ class RoundInputs:
     groups: tuple[Mapping[str, int], ...] = ()
     pieces: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     is_salted: bool = False
+    bits: int = 32
 
     def header(self, update: UpdateInput) -> UpdateHeader:
         """Return the metadata, such as task, round and author, that the header of an update's file must have."""
         salt = ANY_SALT if self.is_salted else None
-        return UpdateHeader(self.task, self.round, update.participant, self.base, update.num_examples, self.f, salt)
+        return UpdateHeader(
+            self.task, self.round, update.participant, self.base, update.num_examples, self.f, salt, self.bits
+        )
 
     def pieces_layout(self, participant: str) -> Layout:
         """Return the names and shapes of the secret shares that a participant sends in vertical federated learning."""
@@ -121,7 +125,8 @@ def layout_of(pieces: Mapping[str, int]) -> Layout:
 def expected_header(task: Task, round_: Round, participant: str, num_examples: int) -> UpdateHeader:
     """Return the metadata, such as task, round and author, that the header of a participant's update file must have."""
     salt = None if round_.sending is None else ANY_SALT
-    return UpdateHeader(task.id, round_.number, participant, round_.base, num_examples, task.quantisation.f, salt)
+    f, bits = task.quantisation.f, task.bits_for(round_.j)
+    return UpdateHeader(task.id, round_.number, participant, round_.base, num_examples, f, salt, bits)
 
 
 def header_of(
@@ -149,7 +154,7 @@ def header_of(
         return update_header(header, layout)
     for group in groups:
         if group.get(header.participant) == header.num_examples:
-            return masked_header(header, scale_shift(sum(group.values()), bound), layout)
+            return masked_header(header, scale_shift(sum(group.values()), bound) if header.bits == 32 else 0, layout)
     return None
 
 

@@ -90,6 +90,12 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
     return delta.layout.split(q)
 
 
+def flat_slices(tensors: Tensors) -> Iterator[tuple[int, Array]]:
+    """Yield the tensors' elements in flat order, in slices of `BLOCK` with their offsets; the last may be shorter."""
+    for block in _blocks(tensors):
+        yield block[0][1], np.concatenate([values for _, _, values in block])
+
+
 def _blocks(delta: Tensors) -> Iterator[list[tuple[str, int, Array]]]:
     """Treat the tensors as one flat array, and yield it in slices of `BLOCK` elements; the last may be shorter.
 

@@ -53,18 +53,22 @@ class NormBound:
 
     norm: Fraction
 
+    def limit(self, f: int) -> Fraction:
+        """Return the largest allowed sum of the squares of an update's values, if they have `f` fraction bits."""
+        return Fraction(self.norm * 2**f) ** 2
+
     def products(self, count: int) -> Products:
         """Return an accumulator for the squared L2 norms of `count` updates."""
         return Products(count, pairs=False)
 
     def left_out(self, products: Products, f: int) -> dict[int, str]:
         """Return the rejection code of each update whose L2 norm exceeds the bound, by the update's index."""
-        limit = (self.norm * 2**f) ** 2
+        limit = self.limit(f)
         return {index: NORM_EXCEEDED for index, square in enumerate(products.squares()) if square > limit}
 
     def shorten(self, q: Tensors, f: int) -> Tensors:
         """Clip an update's L2 norm to the bound. Its author does this before publishing it."""
-        return clip_norm(q, (self.norm * 2**f) ** 2)
+        return clip_norm(q, self.limit(f))
 
 
 def clip_norm(q: Tensors, limit: Fraction) -> Tensors:

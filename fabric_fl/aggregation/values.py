@@ -1,4 +1,7 @@
-"""The reader of an update's values, which turns the bytes after a file's header into int32 in flat order."""
+"""The reader of an update's values, which turns the bytes after a file's header into int32 in flat order.
+
+It alone knows how many bytes a value has, so the sum, the robust rules and the scores work alike with all widths.
+"""
 
 from __future__ import annotations
 
@@ -6,12 +9,18 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import numpy as np
+import numpy.typing as npt
 
+from fabric_fl.aggregation.codec import PACKED, bits_in_header
 from fabric_fl.aggregation.errors import SIZE, BlobError
 from fabric_fl.aggregation.files import open_blob, read_into
 from fabric_fl.aggregation.header import header_length
 from fabric_fl.aggregation.inputs import UpdateInput
 from fabric_fl.aggregation.quantisation import Int32
+from fabric_fl.aggregation.tensors import Layout
+
+MAX_PACKED_SHIFT = 24
+"""The largest shift of a block with 8 bits, at which its values still fit int32."""
 
 
 class ValueReader:
@@ -19,18 +28,58 @@ class ValueReader:
 
     Args:
         fill: Fills a buffer with the file's next bytes, beginning after its header.
+        bits: The width of the update's values: 8, 16 or 32.
+        layout: Names and shapes of the model's tensors.
+
+    Attributes:
+        shifts: With 16 bits, the shift of each tensor, which applies to the sum of the masking group; otherwise None.
     """
 
-    def __init__(self, fill: Callable[[memoryview], None]) -> None:
+    def __init__(self, fill: Callable[[memoryview], None], bits: int, layout: Layout) -> None:
         self._fill = fill
+        self._bits = bits
+        self._rest: Int32 = np.empty(0, np.int32)  # what the last slice left of a block with 8 bits
+        self.shifts = self._next_int16(len(layout.names)) if bits == 16 else None
 
     def read(self, values: Int32) -> None:
         """Fill the contiguous array `values` with the update's next values."""
-        self._fill(values.view(np.uint8).data)
+        if self._bits == 32:
+            self._fill(values.view(np.uint8).data)
+        elif self._bits == 16:
+            values[:] = self._next_int16(values.size)
+        else:
+            self._read_blocks(values)
+
+    def _next_int16(self, count: int) -> npt.NDArray[np.int16]:
+        """Return the file's next `count` numbers of two bytes."""
+        numbers = np.zeros(count, "<i2")
+        self._fill(numbers.view(np.uint8).data)
+        return numbers
+
+    def _read_blocks(self, values: Int32) -> None:
+        """Fill `values` from blocks with 8 bits. A slice can begin and end within a block."""
+        known, self._rest = self._rest[: values.size], self._rest[values.size :]
+        values[: known.size] = known
+        if missing := values.size - known.size:
+            data = np.zeros(-(-missing // PACKED) * (1 + PACKED), np.int8)
+            self._fill(data.view(np.uint8).data)
+            unpacked = unpack(data.reshape(-1, 1 + PACKED))
+            values[known.size :], self._rest = unpacked[:missing], unpacked[missing:].copy()
+
+
+def unpack(blocks: npt.NDArray[np.int8]) -> Int32:
+    """Return the flat quantised values of blocks with 8 bits, `[blocks, 65]`, each of which begins with its shift.
+
+    A block with an invalid shift gives -2^31, which is beyond every task's bound.
+    """
+    shifts = blocks[:, :1].view(np.uint8)
+    q: Int32 = np.left_shift(blocks[:, 1:], np.minimum(shifts, MAX_PACKED_SHIFT), dtype=np.int32)
+    q[shifts[:, 0] > MAX_PACKED_SHIFT] = np.iinfo(np.int32).min
+    return q.reshape(-1)
 
 
 @contextmanager
-def open_values(update: UpdateInput) -> Iterator[ValueReader]:
+def open_values(update: UpdateInput, layout: Layout) -> Iterator[ValueReader]:
     """Open the values of an update whose digest and header have been verified.
 
     Raises:
@@ -44,5 +93,4 @@ def open_values(update: UpdateInput) -> Iterator[ValueReader]:
             if not read_into(file, buffer):
                 raise BlobError("an update ends too early", code=SIZE)
 
-        file.read(header_length(file.read(8), update.size))
-        yield ValueReader(fill)
+        yield ValueReader(fill, bits_in_header(file.read(header_length(file.read(8), update.size))), layout)

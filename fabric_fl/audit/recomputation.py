@@ -164,6 +164,7 @@ def round_inputs(
         groups=groups,
         pieces=pieces,
         is_salted=round_.sending is not None,
+        bits=task.bits_for(round_.j),
     )
 
 

@@ -18,6 +18,7 @@ import numpy.typing as npt
 from numpy.typing import ArrayLike
 
 from fabric_fl.aggregation import ModelBlob, NormBound, Tensors, UpdateBlob, UpdateHeader, quantise, robust_rule
+from fabric_fl.aggregation.narrowing import packed_update
 from fabric_fl.learning.delta import tensors_of
 from fabric_fl.learning.errors import ModelError
 from fl_chaincode.canonical import MAX_INTEGER, H
@@ -355,16 +356,21 @@ def make_update(
     f: int,
     bound: int,
     rule: Mapping[str, str | int] = MappingProxyType({"rule": "none"}),
+    bits: int = 32,
 ) -> UpdateBlob:
     """Quantise a training result, clip it to the task's norm bound if any, and return it as an update blob.
+
+    With `bits` 8, the values are rounded at random, and the norm bound holds after that.
 
     Raises:
         NotFiniteError: The update holds NaN or infinity.
     """
-    header = UpdateHeader(task, round, participant, base, result.num_examples, f)
+    header = UpdateHeader(task, round, participant, base, result.num_examples, f, bits=bits)
     q = quantise(result.delta, f, bound)
-    selection = robust_rule(rule).selection
-    return UpdateBlob(header, selection.shorten(q, f) if isinstance(selection, NormBound) else q)
+    selection, limit = robust_rule(rule).selection, None
+    if isinstance(selection, NormBound):
+        q, limit = selection.shorten(q, f), selection.limit(f)
+    return UpdateBlob(header, q) if bits == 32 else packed_update(header, q, bound, limit)
 
 
 def require_kind(task: TrainingTask, kind: str) -> None:

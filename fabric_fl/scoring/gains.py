@@ -103,7 +103,8 @@ def score_gains(
     known, origins = _add_aborted_updates(rows, earlier, aborted)
     # Only reading goes on beside the trainer: the limit on linear algebra's threads would change its last bits.
     with ThreadPoolExecutor(1) as reader:
-        reading = reader.submit(held.updates, [] if has_one_group else [*rows, *known], base.layout.size, bound)
+        wanted = [] if has_one_group else [*rows, *known]
+        reading = reader.submit(held.updates, wanted, base.layout.size, bound, base.layout)
         after = held.next_model(result.model)
         metrics = encode_metrics(evaluate(after))
     if has_one_group:

@@ -12,8 +12,8 @@ import numpy as np
 import numpy.typing as npt
 from threadpoolctl import ThreadpoolController
 
-from fabric_fl.aggregation import BlobFile, ModelBlob, UpdateInput, read_model
-from fabric_fl.aggregation.masking.sums import Group
+from fabric_fl.aggregation import BlobFile, Layout, ModelBlob, UpdateInput, read_model
+from fabric_fl.aggregation.masking.sums import masked_group
 from fabric_fl.aggregation.quantisation import Int32
 from fabric_fl.aggregation.values import open_values
 
@@ -94,7 +94,9 @@ class Held:
         self._model = (file.digest, model) if model.tensors.size <= MAX_CACHED_ELEMENTS else None
         return model
 
-    def updates(self, rows: Sequence[Row], size: int, bound: int | None = None) -> Updates:
+    def updates(
+        self, rows: Sequence[Row], size: int, bound: int | None = None, layout: Layout | None = None
+    ) -> Updates:
         """Return a round's updates as an `Updates` matrix for scoring, reusing those cached from the previous call.
 
         The values then replace those in the cache. If they are too large for it, nothing is cached, and the matrix
@@ -105,8 +107,9 @@ class Held:
                 already.
             size: The number of elements in each update.
             bound: The largest magnitude of a quantised update, if they are masked.
+            layout: Names and shapes of the model's tensors, which only updates with 16 bits need.
         """
-        reading = _FileBlocks(tuple(rows), size, bound)
+        reading = _FileBlocks(tuple(rows), layout or Layout(("000:all",), ((size,),)), bound)
         if sum(map(len, rows)) * size > MAX_CACHED_ELEMENTS:
             self._values = {}
             return Updates(reading)
@@ -143,9 +146,10 @@ def _sum_arrays_in_float64(parts: Iterator[Float32]) -> Float64:
 class _FileBlocks(Collection[Block]):
     """The matrix of updates, one per row, as blocks of columns that are read from the files on every iteration."""
 
-    def __init__(self, rows: tuple[Row, ...], size: int, bound: int | None) -> None:
+    def __init__(self, rows: tuple[Row, ...], layout: Layout, bound: int | None) -> None:
         self._rows = rows
-        self._size = size
+        self._layout = layout
+        self._size = layout.size
         self._bound = bound
 
     def __len__(self) -> int:
@@ -171,14 +175,14 @@ class _FileBlocks(Collection[Block]):
     def _slices(self, row: Row, length: int) -> Generator[Int32, None, None]:
         """Yield one update, or the mean of a masking group's updates, in slices that share one buffer."""
         with ExitStack() as stack:
-            readers = [stack.enter_context(open_values(update)) for update in row]
-            weights = [update.num_examples for update in row]
-            group = None if self._bound is None else Group(weights, self._bound)
+            readers = [stack.enter_context(open_values(update, self._layout)) for update in row]
+            weights, shifts = [update.num_examples for update in row], [reader.shifts for reader in readers]
+            group = None if self._bound is None else masked_group(weights, shifts, self._layout, self._bound)
             buffer = np.empty((len(row) + 1, min(length, self._size)), np.int32)
             for start in range(0, self._size, length):
                 members, mean = buffer[:-1, : self._size - start], buffer[-1, : self._size - start]
                 for reader, values in zip(readers, members, strict=True):
                     reader.read(values)
                 if group is not None:
-                    group.mean(members, mean)
+                    group.mean(members, mean, start)
                 yield members[0] if group is None else mean

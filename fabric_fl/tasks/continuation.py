@@ -12,6 +12,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Task
+from fl_chaincode.specification import narrow_bits
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
@@ -34,7 +35,7 @@ def next_task(
         name: The new task's ID.
         without: Organisations that no longer train or validate.
         including: Organisations that train from now on.
-        plain: Whether to turn off masking (secure aggregation) in the new task.
+        plain: Whether to turn off masking (secure aggregation) in the new task. 16 bits then become 8.
 
     Raises:
         FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be continued
@@ -69,6 +70,7 @@ def next_task(
     del spec["sponsor"]
     if task.masking is not None and plain:
         del spec["masking"]
+        spec |= {"bits": narrow_bits(is_masked=False)} if task.bits else {}
     elif task.masking is not None:
         if len(trainers) < MIN_GROUP_SIZE:
             raise FabricFLError(

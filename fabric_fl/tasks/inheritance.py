@@ -7,7 +7,7 @@ from typing import Any
 
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
-from fl_chaincode.specification import SETTINGS
+from fl_chaincode.specification import SETTINGS, narrow_bits
 
 _ALWAYS = (
     *("rounds", "patience_s", "max_examples", "purpose", "privacy", "metrics", "worst", "worth", "seed", "own"),
@@ -22,7 +22,7 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     """Return a new task's fields, with those that it omits copied from the earlier task that it continues.
 
     A setting that depends on a changed field is not copied: a new optimizer gets its default learning rate, for
-    example.
+    example. Narrow updates stay narrow, with the `bits` that suit the new task's masking.
 
     Args:
         earlier: The task that is continued.
@@ -45,6 +45,8 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     if len(given["trainers"]) == len(earlier.trainers) and not changed & {"masking", "aggregation", "k"}:
         names += ["k", "min_updates"]
     fields = {name: record[name] for name in names if record.get(name) is not None and name not in turned_off}
+    if earlier.bits is not None:
+        fields["bits"] = narrow_bits(is_masked="masking" in fields or "masking" in given)
     if not changed & {"masking", "privacy", "scoring"}:
         fields["start"] = earlier.start
     parts = {

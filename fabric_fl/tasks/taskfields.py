@@ -147,6 +147,10 @@ FIELDS: Mapping[str, TaskField] = {
     "quantisation": TaskField(
         "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": 24, "bound": 1 << 30}
     ),
+    "bits": TaskField(
+        "the bits that an update has for each weight: 8 without `masking` or 16 with it, to save traffic and disk",
+        otherwise="32",
+    ),
     "max_examples": TaskField("for how many examples an update counts at most", 1_000_000),
     "metrics": TaskField("what validators measure besides loss and accuracy, such as [auc]", otherwise="nothing else"),
     "worst": TaskField(
@@ -243,6 +247,8 @@ def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
     defaults = {name: field.default for name, field in FIELDS.items() if field.default is not None}
     drawn = drawn_validators(str(given.get("id")), list(trainers), trainers)
     spec = {"validators": drawn, **deepcopy(defaults), **given}
+    if spec.get("bits") == 32:  # An earlier contract does not know the field.
+        del spec["bits"]
     validators = spec["validators"]
     spec.setdefault("q", len(validators) // 2 + 1 if isinstance(validators, list) else 1)
     spec.setdefault("k", len(trainers) if "masking" in spec else min(_DEFAULT_MAX_SELECTED, len(trainers)))

@@ -25,6 +25,12 @@ def require_training(spec: Mapping[str, Any]) -> None:
     optimizer, algorithm = str(training.get("optimizer")), training.get("algorithm")
     require_optimizer(spec["model"]["kind"], optimizer, noise=has_noise)
     settings_of(optimizer, [item for item in training.items() if item[0] in SETTINGS])
+    kind = kind_of(spec["model"]["kind"])
+    if spec.get("bits") is not None and (kind.adapter or kind.results):
+        raise _model_option_error(
+            f"a task of the kind {spec['model']['kind']} adds exact totals, which fewer bits would round",
+            "Leave out `bits`.",
+        )
     if algorithm is not None and has_noise:
         raise _model_option_error(f"training with noise has no {algorithm}", "Leave out `algorithm` or `privacy`.")
     if algorithm == SCAFFOLD and not (optimizer == "sgd" and _uses_weighted_mean(spec)):

@@ -32,7 +32,7 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Value, is_required
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
-from fl_chaincode.specification import ROBUST, RULES, AggregationSpec, Decimal, TrainingSpec, fields_of
+from fl_chaincode.specification import ROBUST, RULES, AggregationSpec, Decimal, TrainingSpec, fields_of, narrow_bits
 from hlf.osutil.strictyaml import loads
 
 TABLE, IMAGES = "table", "images"
@@ -114,6 +114,8 @@ def draft_from_form(
         spec["masking"] = {"groups": _parse_whole_number(groups if parts in ("", "1") else parts)}
     elif not like:
         spec["sending"] = "sealed"
+    if "bits" in like:
+        spec["bits"] = narrow_bits(is_masked="masking" in spec)
     if like:
         kind = like["model"]["kind"]
         if not kind_of(kind).continues and len(trainers) != len(like["trainers"]):

@@ -13,6 +13,7 @@ import json
 import struct
 from collections.abc import Iterator, Mapping, Sequence
 from fractions import Fraction
+from statistics import median_low
 
 P = 2**255 - 19
 
@@ -121,8 +122,23 @@ def mask(me: str, secrets: Mapping[str, bytes], size: int) -> list[int]:
     return total
 
 
-def signed(value: int) -> int:
-    return (value + 2**31) % 2**32 - 2**31
+def narrow_mask(me: str, secrets: Mapping[str, bytes], size: int) -> list[int]:
+    total = [0] * size
+    for other, secret in secrets.items():
+        sign = 1 if me.encode() > other.encode() else -1
+        halves = (half for number in keystream(secret) for half in (number % 2**16, number // 2**16))
+        total = [(a + sign * b) % 2**16 for a, b in zip(total, halves, strict=False)]
+    return total
+
+
+def narrow_shifts(changes: Sequence[Fraction], f: int, bound: int) -> list[int]:
+    moved = [change for change in changes if change]
+    needed = [min(16 * max(change, median_low(moved)) * 2**f, bound) if moved else bound for change in changes]
+    return [next(s for s in range(18) if 30_000 * 2**s >= each) for each in needed]
+
+
+def signed(value: int, bits: int = 32) -> int:
+    return (value + 2 ** (bits - 1)) % 2**bits - 2 ** (bits - 1)
 
 
 def shift(total_examples: int, bound: int) -> int:

@@ -18,7 +18,7 @@ from typing import Any
 import exact_steps
 
 Entries = Sequence[tuple[str, Sequence[int]]]
-SIZES = {"F32": 4, "F64": 8, "I32": 4, "I64": 8}
+SIZES = {"F32": 4, "F64": 8, "I8": 1, "I16": 2, "I32": 4, "I64": 8}
 
 
 def H(domain: str, *fields: str | int | bytes) -> str:
@@ -71,6 +71,21 @@ def update_blob(entries: Entries, facts: Mapping[str, Any], q: Sequence[int]) ->
 def masked_blob(entries: Entries, facts: Mapping[str, Any], y: Sequence[int]) -> bytes:
     metadata = update_metadata(facts, "masked") | {"shift": str(facts["shift"])}
     return blob("I32", entries, metadata, struct.pack(f"<{len(y)}i", *y))
+
+
+def packed_blob(facts: Mapping[str, Any], data: bytes) -> bytes:
+    return blob("I8", [("000:blocks", [len(data) // 65, 65])], update_metadata(facts) | {"bits": "8"}, data)
+
+
+def unpacked(data: bytes, size: int) -> list[int]:
+    """The q of an update with 8 bits, from the bytes after its header."""
+    return [value * 2**shift for shift, *values in struct.iter_unpack("<B64b", data) for value in values][:size]
+
+
+def narrow_masked_blob(facts: Mapping[str, Any], shifts: Sequence[int], y: Sequence[int]) -> bytes:
+    metadata = update_metadata(facts, "masked") | {"shift": "0", "bits": "16"}
+    entries = [("000:shifts", [len(shifts)]), ("001:values", [len(y)])]
+    return blob("I16", entries, metadata, struct.pack(f"<{len(shifts) + len(y)}h", *shifts, *y))
 
 
 def sha256(data: bytes) -> str:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from statistics import median_low
 from typing import Any
 
 import numpy as np
@@ -20,6 +21,7 @@ from independent_round import H
 
 Data = tuple[np.ndarray, np.ndarray]
 LAST_LAYER = np.arange(13) >= 9
+TENSORS = (6, 3, 3, 1)
 
 
 def gradient(w: np.ndarray, x: np.ndarray, y: np.ndarray) -> np.ndarray:
@@ -51,17 +53,29 @@ class Federation:
         self._largest_weight = dict.fromkeys(data, 0.0)
         self._m, self._v = np.zeros(13), np.full(13, float(task["server"].get("initial_preconditioner_value", 0)))
 
-    def run_round(self, j: int, trained: Mapping[str, int], summands: Sequence[Sequence[str]]) -> set[str]:
+    def run_round(
+        self,
+        j: int,
+        trained: Mapping[str, int],
+        summands: Sequence[Sequence[str]],
+        rounded: Mapping[str, np.ndarray] | None = None,
+    ) -> set[str]:
         """Make the j-th model, and return whose updates are in it.
 
         Args:
             j: The number of the model.
             trained: Who has trained for it, and last in which round.
             summands: Whose updates have arrived: each member by itself, or whole masked groups.
+            rounded: With `bits`, each member's update after random rounding. It must be a rounding of the oracle's.
         """
         sent = {member: self._clipped(self._train(member, j, number)) for member, number in trained.items()}
         sizes = {member: len(self._data[member][1]) for member in sent}
         totals = [sum(sizes[member] for member in group) for group in summands]
+        if "bits" in self._task and (j > 1 or "masking" not in self._task):
+            for group, total in zip(summands, totals, strict=True):
+                for member in group:
+                    self._require_rounding(sent[member], rounded[member], sizes[member] / total)
+                    sent[member] = rounded[member]
         means = [np.average([sent[m] for m in group], 0, [sizes[m] for m in group]) for group in summands]
         lower_median = sorted(totals)[(len(totals) - 1) // 2]
         weights = np.minimum(totals, self._task["aggregation"].get("heaviest", math.inf) * lower_median)
@@ -97,6 +111,26 @@ class Federation:
         sent = sent * min(1.0, float(self._task["aggregation"].get("norm", math.inf)) / np.linalg.norm(sent))
         self.has_clipped |= not np.array_equal(sent, update)
         return sent
+
+    def _require_rounding(self, update: np.ndarray, rounded: np.ndarray, share: float) -> None:
+        """Check that each value is the nearest step above or below, as section 9 of docs/codec.md defines the steps."""
+        unit, bound = 2.0 ** -self._task["quantisation"]["f"], self._task["quantisation"]["bound"]
+        if self._task["bits"] == 8:
+            step = unit * 2 ** max(0, math.ceil(math.log2(np.abs(update).max() / unit / 127)))
+        else:
+            server = self._task["server"]
+            is_adaptive = "epsilon" in server
+            changes = np.split(np.sqrt(self._v) if is_adaptive else np.abs(self._m), np.cumsum(TENSORS[:-1]))
+            largest = np.array([part.max() for part in changes]) * (1.25 if "beta_2" in server else 1)
+            needed = np.minimum(16 * np.maximum(largest, median_low(largest[largest > 0])) / unit, bound)
+            steps = np.repeat(2 ** np.maximum(0, np.ceil(np.log2(needed / 30_000))), TENSORS)
+            step = unit * steps / share
+            most = np.floor(np.minimum(30_000, bound // steps) * share) * step
+            update = np.clip(update, -most, most)
+        norm = float(self._task["aggregation"].get("norm", math.inf))
+        shortened = 0.04 * np.abs(update) if np.linalg.norm(update) > 0.96 * norm else 0
+        assert (np.abs(rounded - update) <= step + shortened + 1e-6).all(), (rounded - update, step)
+        assert np.linalg.norm(rounded) <= norm * (1 + 1e-12)
 
     def _combine(self, updates: np.ndarray, weights: np.ndarray) -> tuple[Sequence[int], np.ndarray]:
         """Return which updates the rule keeps, and their mean."""

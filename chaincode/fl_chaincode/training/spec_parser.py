@@ -33,6 +33,7 @@ from fl_chaincode.specification import (
     Task,
     TrainingSpec,
     fields_of,
+    narrow_bits,
 )
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
@@ -93,6 +94,7 @@ def specification(what: str, text: str) -> Task:
             seed=fields.integer("seed", 0) if "seed" in fields else None,
             own=fields.sorted_unique("own", args.text(200), low=1) if "own" in fields else None,
             sending=fields.take("sending", args.nullable(args.one_of("sealed"))) if "sending" in fields else None,
+            bits=fields.take("bits", args.nullable(_decode_bits)) if "bits" in fields else None,
         )
     _check_task_consistency(task)
     return task
@@ -121,6 +123,8 @@ def _check_task_consistency(task: Task) -> None:
         _check_crossing(task)
     if task.masking is not None:
         _check_masking(task, task.masking.groups)
+    if task.bits is not None:
+        _check_bits(task)
     if task.series is not None and not (task.adds_up and task.crossing is None):
         raise FLError("FL-TASK-SERIES", "only a study is repeated: masking.groups and max_examples must be 1")
 
@@ -173,6 +177,15 @@ def _check_masking(task: Task, groups: int) -> None:
         raise _masking_error(f"{groups} groups are too few for the rule {rule}, which compares the means of groups")
     if task.scoring.rule == "leave-one-out":
         raise _masking_error("nobody can score an update that nobody reads: use another scoring rule")
+
+
+def _check_bits(task: Task) -> None:
+    """Reject narrow updates whose width does not suit the task."""
+    if task.adds_up:
+        raise FLError("FL-TASK-SPEC", "an analysis adds exact totals, which fewer bits would round: leave out bits")
+    if task.bits != (narrow := narrow_bits(is_masked=task.masking is not None)):
+        why = "are too few for a masked sum" if task.masking else "are for tasks with masking"
+        raise FLError("FL-TASK-SPEC", f"{task.bits} bits {why}: choose bits {narrow} or 32")
 
 
 def _check_crossing(task: Task) -> None:
@@ -254,6 +267,13 @@ def _decode_quantisation_spec(fields: Fields) -> QuantisationSpec:
     """Decode the field `quantisation` of a task's specification: the fixed-point format of updates."""
     with fields:
         return QuantisationSpec(f=fields.integer("f", 0, 52), bound=fields.integer("bound", 1, MAX_BOUND))
+
+
+def _decode_bits(what: str, value: Any) -> int | None:
+    """Decode the field `bits` of a task's specification. The default, 32, is not stored."""
+    if type(value) is not int or value not in (8, 16, 32):
+        raise invalid(what, "8 without masking, 16 with masking, or 32")
+    return None if value == 32 else value
 
 
 def _decode_aggregation_spec(fields: Fields) -> AggregationSpec:

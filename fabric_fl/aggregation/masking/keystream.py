@@ -1,7 +1,7 @@
 """Expand pairwise secrets into masks: one member of a pair adds the keystream, and the other subtracts it.
 
-The keystream is AES-256-CTR from counter block zero, read as little-endian uint32, one stream over all elements in flat
-order. Encrypting and adding release the interpreter's lock, so several threads can do it.
+The keystream is AES-256-CTR from counter block zero, read as little-endian unsigned integers of the values' width, one
+stream over all elements in flat order. Encrypting and adding release the interpreter's lock, so threads can share them.
 """
 
 from __future__ import annotations
@@ -18,18 +18,19 @@ from cryptography.hazmat.primitives.ciphers.modes import CTR
 
 from fabric_fl.aggregation import pipeline
 from fabric_fl.aggregation.pipeline import Step
-from fabric_fl.aggregation.quantisation import BLOCK, Int32
+from fabric_fl.aggregation.quantisation import BLOCK
 
 UInt32 = npt.NDArray[np.uint32]
+Values = npt.NDArray[np.int32] | npt.NDArray[np.int16]
 
-_ELEMENTS_PER_AES_BLOCK = 4  # elements in one block of AES
+_AES_BLOCK = 16  # bytes
 _ZEROS = np.zeros(BLOCK, np.uint32)  # the plaintext; never written, so it takes no room in the CPU cache
 _ZEROS.flags.writeable = False
 
 
 @dataclass(frozen=True)
 class PairMask:
-    """The sum of a member's pairwise masks modulo 2^32, generated block by block as it is applied.
+    """The sum of a member's pairwise masks modulo 2^32 or 2^16, generated block by block as it is applied.
 
     It is not precomputed during training: that would slow training and need as much memory as a second model.
 
@@ -58,7 +59,7 @@ class PairMask:
         """Return this mask minus the mask `other`: adding it to masked values swaps `other` for this mask."""
         return type(self)(self.added + other.subtracted, self.subtracted + other.added)
 
-    def apply(self, values: Int32) -> None:
+    def apply(self, values: Values) -> None:
         """Add the mask to `values` in place, using all cores."""
         starts = iter(range(0, values.size, BLOCK))  # shared: each free thread takes the next block
 
@@ -68,23 +69,23 @@ class PairMask:
         threads = min(pipeline.cores(), -(-values.size // BLOCK))
         pipeline.run([Step(work, ordered=False)], threads, threads)
 
-    def apply_to_blocks(self, values: Int32, starts: Iterable[int]) -> None:
-        """Add the mask in place to the slices of `values` that begin at the offsets in `starts`, modulo 2^32.
+    def apply_to_blocks(self, values: Values, starts: Iterable[int]) -> None:
+        """Add the mask in place to the slices of `values` that begin at the offsets in `starts`.
 
         Each slice has up to `BLOCK` elements. Several threads may share one iterator `starts` to divide the work.
         """
         ciphers: list[tuple[CipherContext, np.ufunc]] = [(_aes_ctr_encryptor(secret), np.add) for secret in self.added]
         ciphers += [(_aes_ctr_encryptor(secret), np.subtract) for secret in self.subtracted]
-        stream = np.empty(min(values.size, BLOCK), np.uint32)
+        stream = np.empty(min(values.size, BLOCK), f"<u{values.itemsize}")
         for start in starts:
-            part = values[start : start + BLOCK].view(np.uint32)
+            part = values[start : start + BLOCK].view(stream.dtype)
             keystream = stream[: part.size]
-            plain, into = _ZEROS[: part.size].view(np.uint8).data, keystream.view(np.uint8).data
-            counter = (start // _ELEMENTS_PER_AES_BLOCK).to_bytes(16, "big")
+            plain, into = _ZEROS.view(np.uint8)[: part.nbytes].data, keystream.view(np.uint8).data
+            counter = (start * values.itemsize // _AES_BLOCK).to_bytes(16, "big")
             for cipher, combine in ciphers:
                 cipher.reset_nonce(counter)
                 cipher.update_into(plain, into)
-                combine(part, keystream, out=part)  # uint32 wraps around, which gives arithmetic modulo 2^32
+                combine(part, keystream, out=part)  # unsigned integers wrap around, which gives the modulus
 
 
 def pair_mask(me: str, secrets: Mapping[str, bytes], size: int) -> UInt32:

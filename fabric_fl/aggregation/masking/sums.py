@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import prod
 
 import numpy as np
+import numpy.typing as npt
 
 from fabric_fl.aggregation import quantisation
 from fabric_fl.aggregation.quantisation import Int32
+from fabric_fl.aggregation.tensors import Layout
 
 _SUM_BITS = 30
 """Bits available for the magnitude of a group's sum. The remaining bit of int32 absorbs rounding errors."""
+
+NARROW_RANGE = 30_000
+"""The largest magnitude of a group's sum with 16 bits. Masks that do not cancel exceed it in every twelfth weight."""
+
+MAX_NARROW_SHIFT = 17
+"""The largest shift of a tensor with 16 bits, at which the range covers every bound."""
 
 
 def scale_shift(num_examples: int, bound: int) -> int:
@@ -34,11 +43,11 @@ class Group:
         most = 2 * bound * self.num_examples + (len(num_examples) << self._shift)
         self._most = most >> (self._shift + 1)
 
-    def mean(self, rows: Int32, update: Int32) -> bool:
+    def mean(self, rows: Int32, update: Int32, start: int = 0) -> bool:
         """Write a masking group's mean update into `update`, summing the members' values so that their masks cancel.
 
         `rows` has the shape `[members, elements]`. The mean is rounded, and clipped to the task's bound on quantised
-        values.
+        values. `start` is the offset of these elements in the model, which matters only with 16 bits.
 
         Returns:
             Whether the sum is small enough to come from valid updates. If not, the content of `update` is meaningless.
@@ -53,3 +62,38 @@ class Group:
         np.rint(mean, out=mean)
         np.copyto(update, np.clip(mean, -self._bound, self._bound, out=mean), casting="unsafe")
         return True
+
+
+class NarrowGroup:
+    """Compute the mean update of one masking group from its members' masked updates with 16 bits.
+
+    Args:
+        shifts: The shift of each tensor, as each member states it. Honest members state the same.
+        layout: Names and shapes of the model's tensors.
+        bound: The largest magnitude of a quantised update.
+    """
+
+    def __init__(self, shifts: Sequence[npt.NDArray[np.int16]], layout: Layout, bound: int) -> None:
+        self._shifts = np.clip(shifts[0], 0, MAX_NARROW_SHIFT).astype(np.int32)
+        self._is_agreed = all(np.array_equal(own, self._shifts) for own in shifts)
+        self._most = np.minimum(NARROW_RANGE, bound >> self._shifts)
+        self._edges = np.cumsum([0, *map(prod, layout.shapes)])
+
+    def mean(self, rows: Int32, update: Int32, start: int = 0) -> bool:
+        """Write the group's mean update into `update`, and return whether it is valid, as `Group.mean` does."""
+        total = np.add.reduce(rows, axis=0, dtype=np.int32).astype(np.int16)  # the masks cancel modulo 2^16
+        first = int(np.searchsorted(self._edges, start, side="right")) - 1
+        last = int(np.searchsorted(self._edges, start + update.size))
+        lengths = np.diff(np.clip(self._edges[first : last + 1], start, start + update.size))
+        if not self._is_agreed or (np.abs(total, dtype=np.int32) > np.repeat(self._most[first:last], lengths)).any():
+            return False
+        np.left_shift(total, np.repeat(self._shifts[first:last], lengths), out=update)
+        return True
+
+
+def masked_group(
+    num_examples: Sequence[int], shifts: Sequence[npt.NDArray[np.int16] | None], layout: Layout, bound: int
+) -> Group | NarrowGroup:
+    """Return what computes a group's mean update, given its members' weights and the `shifts` of their readers."""
+    stated = [own for own in shifts if own is not None]
+    return NarrowGroup(stated, layout, bound) if stated else Group(num_examples, bound)

@@ -96,4 +96,9 @@ def masked_blob(header: UpdateHeader, weighting: UpdateWeighting, delta: Tensors
 
 def replace_mask(blob: MaskedBlob, header: UpdateHeader, old: PairMask, new: PairMask) -> MaskedBlob:
     """Return a masked update with its secure aggregation mask `old` replaced by `new`, to send in another round."""
-    return MaskedBlob(header, blob.shift, _apply_mask(blob.tensors, new.replacing(old)))
+    if header.bits == 32:
+        return MaskedBlob(header, blob.shift, _apply_mask(blob.tensors, new.replacing(old)))
+    name = blob.tensors.names[-1]  # The shifts before the values have no mask.
+    values = blob.tensors[name].astype(np.int16)
+    new.replacing(old).apply(values)
+    return MaskedBlob(header, blob.shift, Tensors({**blob.tensors, name: values}))

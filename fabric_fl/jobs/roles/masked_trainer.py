@@ -9,9 +9,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
-from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked
+from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked, server_step
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
+from fabric_fl.aggregation.masking.narrow import HEADROOM, NarrowUpdate, last_changes, recent_changes, shared_shifts
 from fabric_fl.aggregation.masking.self_test import require_reference_masks
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob, replace_mask
 from fabric_fl.jobs.context import JobContext
@@ -362,8 +363,9 @@ class MaskedRole:
         require_reference_masks()
         if round_.groups is None or tuple(sorted(masking.members)) not in round_.groups:
             raise MaskingError(f"round {round_.number} has other groups than the task", code="FL-MASK-MEMBERS")
+        bits = context.task.bits_for(round_.j)
         header = UpdateHeader(
-            context.task.id, round_.number, context.msp_id, round_.base, masking.num_examples, quantisation.f
+            context.task.id, round_.number, context.msp_id, round_.base, masking.num_examples, quantisation.f, bits=bits
         )
         weighting = UpdateWeighting(
             masking.num_examples,
@@ -376,6 +378,8 @@ class MaskedRole:
         earlier = self._aborted_round_update(round_)
         if earlier is not None:
             masked = replace_mask(earlier.blob, header, self._pair_mask(masking, earlier.number, earlier.opened), mask)
+        elif bits == 16:
+            masked = self._narrow_update(round_, header, weighting).masked(mask)
         else:
             trained = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
             masked = masked_blob(header, weighting, trained.delta, mask)
@@ -386,6 +390,31 @@ class MaskedRole:
         context.journal.forget_masked(round_.base)
         context.done("journaled", round_.number)
         return entry
+
+    def _narrow_update(self, round_: Round, header: UpdateHeader, weighting: UpdateWeighting) -> NarrowUpdate:
+        """Train, and return the update with 16 bits. Notify the user of what its range clipped."""
+        shifts = shared_shifts(self._committed_changes(round_.j - 1), weighting.f, weighting.bound)
+        trained = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
+        update = NarrowUpdate.of(header, weighting, trained.delta, shifts)
+        if update.clipped:
+            most = max(update.clipped, key=update.clipped.__getitem__).partition(":")[2]
+            self._context.notify(
+                f"In round {round_.number} of {header.task}, 16 bits clipped {sum(update.clipped.values()):,} of the "
+                f"{trained.delta.size:,} values of your update, most of them in {most}: they exceed {HEADROOM} times "
+                "the last committed change. The range adapts in each round. If this recurs, ask the task's creator "
+                "for a task without `bits`."
+            )
+        if self._scaffold is not None:
+            unit = 2.0**-weighting.f * weighting.group / weighting.num_examples
+            self._scaffold.remember(round_.j, trained, update.weighted(), unit)
+        return update
+
+    def _committed_changes(self, j: int) -> list[float]:
+        """Return how much each tensor changed before model `j`, from files that all members have alike."""
+        models, server = self._context.models, self._context.task.server.to_json()
+        if "v" in server_step(server).slots and (state := models.files(j).state) is not None:
+            return recent_changes(state, models.layout(j), server)
+        return last_changes(models.weights(j - 1), models.weights(j), models.layout(j), server)
 
     def _pair_mask(self, masking: MaskingEntry, number: int, opened: str) -> PairMask:
         """Return this organisation's secure aggregation mask for a round, derived from its group's keys."""
@@ -405,7 +434,8 @@ class MaskedRole:
         """
         context, lost = self._context, False
         for number in range(round_.number - 1, round_.j - 1, -1):  # none, unless there were rounds without a model
-            if context.ledger.round(context.task.id, number).base != round_.base:
+            run = context.ledger.round(context.task.id, number)
+            if run.base != round_.base or (context.task.bits and run.j != round_.j):  # Each model has its own scale.
                 break
             published = {
                 update.participant: reveal for update, reveal in context.ledger.updates(context.task.id, number)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from fabric_fl._waivers import NOISY_MODEL, how_to_waive, waived
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
+from fabric_fl.aggregation.narrowing import quantised_values
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import UpdateEntry, new_nonce
@@ -357,9 +358,11 @@ class TrainerRole:
             f=quantisation.f,
             bound=quantisation.bound,
             rule=self._context.task.aggregation.to_json(),
+            bits=self._context.task.bits_for(round_.j),
         )
         if self._scaffold is not None:
-            self._scaffold.remember(round_.j, result, update.tensors, 2.0**-quantisation.f)
+            sent = quantised_values(update, result.delta.layout)
+            self._scaffold.remember(round_.j, result, sent, 2.0**-quantisation.f)
         return update
 
     def _aborted_noisy_update(self, round_: Round) -> UpdateBlob | None:

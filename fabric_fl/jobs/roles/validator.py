@@ -352,6 +352,7 @@ class ValidatorRole:
             groups=context.weights.of(round_),
             pieces=pieces_of(context.task, round_),
             is_salted=round_.sending is not None,
+            bits=context.task.bits_for(round_.j),
         )
         computation = Computation(*self._fetcher.aggregate(inputs, context.journal.folder(round_.number)))
         self._computed[round_.number, round_.attempt] = computation

@@ -1,6 +1,7 @@
 """Every allowed pair of a task's options and mishaps gives the oracle's models, keeps all tokens, and passes the audit.
 
-The ledger only gives the task, and says who answered in each round. The oracle computes everything else.
+The ledger only gives the task, and says who answered in each round. The oracle computes everything else, except
+that it checks, and then adopts, how a member has rounded its update at random.
 """
 
 import random
@@ -9,16 +10,19 @@ from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from itertools import combinations
 
 import grpc
+import independent_round
 import numpy as np
 import pytest
 from soaking import times
-from training_oracle import Federation, gradient
+from training_oracle import TENSORS, Federation, gradient
 from waiting import wait_for
 
 from fabric_fl import FabricFLError, Participant
+from fabric_fl.aggregation import encode
+from fabric_fl.aggregation.masking.narrow import NarrowUpdate
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.learning import describe_mlp
+from fabric_fl.learning import describe_mlp, make_update
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
 from fl_chaincode.specification import ALGORITHMS, RULES, SCORING, STEPS
@@ -33,6 +37,7 @@ OPTIONS = {
     "rule": ("none", "norm-bound", "median", "trimmed-mean", "krum", "multi-krum"),
     "sending": ("sealed", "in two steps"),
     "scoring": ("merit", "standing", "leave-one-out", "none"),
+    "bits": (None, 8, 16),
     **dict.fromkeys(SWITCHES, (False, True)),
 }
 WEIGHTED = OPTIONS["rule"][:2]
@@ -41,12 +46,16 @@ FORBIDDEN = [
     *((("algorithm", "scaffold"), ("rule", rule)) for rule in OPTIONS["rule"][2:]),
     (("scoring", "leave-one-out"), ("masks", True)),
     (("masks", True), ("sampling", True)),
+    (("bits", 8), ("masks", True)),
+    (("bits", 16), ("masks", False)),
+    (("bits", 16), ("sampling", True)),
+    (("scoring", "leave-one-out"), ("bits", 16)),
 ]
 PLAINEST = {name: values[0] for name, values in OPTIONS.items()}
 HARDEST = [
-    PLAINEST | dict.fromkeys(SWITCHES, True) | {"algorithm": "scaffold", "rule": rule, without: False}
-    for rule in WEIGHTED
-    for without in ("masks", "sampling")
+    PLAINEST | dict.fromkeys(SWITCHES, True) | {"algorithm": "scaffold", "rule": rule, without: False, "bits": bits}
+    for without, narrow in (("masks", 8), ("sampling", 16))
+    for rule, bits in (("none", None), ("norm-bound", None), ("norm-bound", narrow))
 ]
 """SCAFFOLD carries state from round to round, so it also meets all switches at once."""
 TASK, ROUNDS, BUDGET = "task", 4, 100_003
@@ -73,7 +82,7 @@ def covering(seed):
 
 
 def name_of(case):
-    return "+".join(name if value is True else value for name, value in case.items() if value).replace(" ", "-")
+    return "+".join(name if value is True else str(value) for name, value in case.items() if value).replace(" ", "-")
 
 
 def options_of(task):
@@ -86,6 +95,7 @@ def options_of(task):
         "sampling": task.k < len(task.trainers),
         "decay": task.training.decay == "0.7",
         "own": task.own is not None,
+        "bits": task.bits,
     }
     return options if task.masking else options | {"sending": task.sending or "in two steps"}
 
@@ -160,6 +170,7 @@ class Trial:
             "training": training,
             "aggregation": rule,
             "sending": case["sending"],
+            "bits": case["bits"],
             "server": {"step": case["server"]} | ({"learning_rate": 0.8} if case["server"] == "fedavg" else {}),
             "scoring": {"rule": case["scoring"]},
             "budget": 0 if case["scoring"] == "none" else BUDGET,
@@ -229,8 +240,33 @@ class Trial:
         (self.ledger.abort if is_needed else self.ledger.seal)(TASK, number)
 
 
+@pytest.fixture
+def rounded(monkeypatch):
+    """The newest update with 8 or 16 bits that each member has made, by the digest of the model it was trained from."""
+    updates = {}
+
+    def plain(result, **facts):
+        blob = make_update(result, **facts)
+        if facts["bits"] == 8:
+            q = independent_round.unpacked(encode(blob)[-65:], 13)
+            updates.setdefault(facts["base"], {})[facts["participant"]] = np.array(q) / 2 ** facts["f"]
+        return blob
+
+    def of(header, weighting, *others, make=NarrowUpdate.of):
+        update = make(header, weighting, *others)
+        steps = update.steps.flat() * 2.0 ** (np.repeat(update.shifts, TENSORS) - header.f)
+        updates.setdefault(header.base, {})[header.participant] = steps * weighting.group / header.num_examples
+        return update
+
+    monkeypatch.setattr("fabric_fl.jobs.roles.trainer.make_update", plain)
+    monkeypatch.setattr(NarrowUpdate, "of", of)
+    return updates
+
+
 @pytest.mark.parametrize("case", [*HARDEST, *(case for seed in SEEDS for case in covering(seed))], ids=name_of)
-def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(case, tmp_path, worker, monkeypatch):
+def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(
+    case, tmp_path, worker, monkeypatch, rounded
+):
     monkeypatch.setattr("fabric_fl.jobs.retry._LOOK_S", 0)
     trial = Trial(case, tmp_path, worker)
     task, ledger = trial.create(), trial.ledger
@@ -247,7 +283,8 @@ def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(c
             trained = {member: number for member, number in trial.trained if rounds[number].j == model.j}
             sent, groups = set(rounds[model.round].set), rounds[model.round].groups
             summands = [group for group in groups or zip(trial.members) if sent.issuperset(group)]
-            assert oracle.run_round(model.j, trained, summands) == set(model.included)
+            narrow = rounded.get(rounds[model.round].base)
+            assert oracle.run_round(model.j, trained, summands, narrow) == set(model.included)
             np.testing.assert_allclose(me.model(TASK, model.j).tensors.flat(), oracle.w, atol=2e-5, rtol=0)
     assert oracle.has_clipped == case["clipping"]
 
@@ -272,7 +309,7 @@ def test_options_cover_all_that_the_contract_supports():
 
 @pytest.mark.parametrize("pair", FORBIDDEN, ids=lambda pair: name_of(dict(pair)))
 def test_each_forbidden_pair_of_options_is_rejected(pair, tmp_path, worker):
-    with pytest.raises(FabricFLError, match=r"scaffold needs|FL-TASK-MASKING"):
+    with pytest.raises(FabricFLError, match=r"scaffold needs|FL-TASK-MASKING|choose bits"):
         Trial(PLAINEST | dict(pair), tmp_path, worker).create()
 
 

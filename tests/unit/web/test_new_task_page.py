@@ -261,6 +261,7 @@ EVERY_FIELD = {
     "privacy": {"batches": 12, "clip": "0.5", "noise": "1.1"},
     "worth": "none",
     "seed": 7,
+    "bits": 16,
 }
 
 

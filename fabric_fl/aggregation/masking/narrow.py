@@ -1,0 +1,151 @@
+"""A member's side of masked updates with 16 bits: the scale that its group shares, and its part of the range.
+
+Masks cancel only if all members count in the same steps. Each derives them from committed files, so nothing is agreed.
+A member uses at most its share of the range, so the sum never wraps around.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from fractions import Fraction
+from math import ceil, prod, sqrt
+from statistics import median_low
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.aggregation.codec import DTYPES, MaskedBlob, UpdateHeader, stored_layout
+from fabric_fl.aggregation.errors import SIZE, BlobError
+from fabric_fl.aggregation.files import BlobFile, open_blob, read_into
+from fabric_fl.aggregation.masking.keystream import PairMask
+from fabric_fl.aggregation.masking.sums import NARROW_RANGE
+from fabric_fl.aggregation.masking.weighting import UpdateWeighting
+from fabric_fl.aggregation.narrowing import random_rounding, within_norm
+from fabric_fl.aggregation.quantisation import BLOCK, Float64, Int32, quantise
+from fabric_fl.aggregation.robust import NormBound, robust_rule
+from fabric_fl.aggregation.tensors import Layout, Tensors
+
+HEADROOM = 16
+"""How many times a tensor's last largest change fits the range."""
+
+_NEGLIGIBLE = 2.0**-100
+"""Smaller changes count as none, so a member whose process flushes subnormal numbers to zero gets the same shifts."""
+
+
+def last_changes(before: BlobFile, after: BlobFile, layout: Layout, server: Mapping[str, str]) -> list[float]:
+    """Return each tensor's largest mean update in a round, from the verified models before and after it.
+
+    This holds for the server steps that are not adaptive. With momentum, it is the largest value of the momentum.
+    """
+    pairs = zip(_slices(before, layout, "F32"), _slices(after, layout, "F32"), strict=True)
+    differences = ((index, old - new) for (index, old), (_, new) in pairs)
+    return [change / float(server["learning_rate"]) for change in _largest(differences, layout)]
+
+
+def recent_changes(state: BlobFile, layout: Layout, server: Mapping[str, str]) -> list[float]:
+    """Return each tensor's largest recent mean update, from the verified state of an adaptive server step.
+
+    Such a step moves all weights about equally far, so only its slot `v`, the last before `w`, shows the updates' size.
+    """
+    # v has only 1 - beta_2 of the newest square. The range is to be at least twice the newest update.
+    factor = max(1.0, 2 / HEADROOM / sqrt(1 - float(server.get("beta_2", 0))))
+    return [factor * sqrt(square) for square in _largest(_slices(state, layout, "F64", from_end=2), layout)]
+
+
+def shared_shifts(changes: Sequence[float], f: int, bound: int) -> tuple[int, ...]:
+    """Return each tensor's shift: the smallest at which `HEADROOM` times its change, or else the bound, is in range.
+
+    A tensor counts with at least the median change, because it may have stood still by chance.
+    """
+    least = median_low([change for change in changes if change] or [bound * 2.0**-f])
+    ranges = (ceil(min(max(change, least) * HEADROOM * 2.0**f, bound)) for change in changes)
+    return tuple(((needed - 1) // NARROW_RANGE).bit_length() for needed in ranges)
+
+
+@dataclass(frozen=True)
+class NarrowUpdate:
+    """A member's weighted update with 16 bits, before it is masked.
+
+    Attributes:
+        header: The update's facts, with `bits` 16.
+        shifts: Each tensor's step is 2^shift units of the task's quantisation.
+        steps: The member's part of its group's mean update in such steps, int16, in the model's layout.
+        clipped: How many values of a tensor exceeded the member's share of the range, by name, if any did.
+    """
+
+    header: UpdateHeader
+    shifts: tuple[int, ...]
+    steps: Tensors
+    clipped: Mapping[str, int]
+
+    @classmethod
+    def of(
+        cls, header: UpdateHeader, weighting: UpdateWeighting, delta: Tensors, shifts: tuple[int, ...]
+    ) -> NarrowUpdate:
+        """Weight an update, round it at random, and limit it to the member's share of the range and of a norm bound.
+
+        Raises:
+            NotFiniteError: A value is NaN or infinite.
+        """
+        q, share = quantise(delta, weighting.f, weighting.bound), Fraction(weighting.num_examples, weighting.group)
+        selection, limit = robust_rule(weighting.rule).selection, None
+        if isinstance(selection, NormBound):
+            q, limit = selection.shorten(q, weighting.f), selection.limit(weighting.f) * share**2
+
+        def rounded(factor: float) -> NarrowUpdate:
+            steps, round_at_random = np.empty(q.size, np.int16), random_rounding(header)
+            start, clipped = 0, dict[str, int]()
+            for (name, array), shift in zip(q.items(), shifts, strict=True):
+                most = int(min(NARROW_RANGE, weighting.bound >> shift) * share)
+                for part in _pieces(array):
+                    x = np.multiply(part, factor * float(share) * 0.5**shift, dtype=np.float64)
+                    # What exceeds the task's bound was reported by `quantise`.
+                    if weighting.bound >> shift > NARROW_RANGE and (count := np.count_nonzero(np.abs(x) > most)):
+                        clipped[name] = clipped.get(name, 0) + int(count)
+                    steps[start : start + x.size] = np.clip(round_at_random(x), -most, most)
+                    start += x.size
+            return cls(header, shifts, q.layout.split(steps), clipped)
+
+        return within_norm(rounded, cls._weighted_slices, limit)
+
+    def weighted(self) -> Tensors:
+        """Return the member's part of its group's mean update in units of the task's quantisation, int32."""
+        return self.steps.layout.split(np.concatenate(list(self._weighted_slices())))
+
+    def _weighted_slices(self) -> Iterator[Int32]:
+        """Yield the values of `weighted` in flat order, in slices."""
+        for array, shift in zip(self.steps.arrays(), self.shifts, strict=True):
+            yield from (np.left_shift(part, shift, dtype=np.int32) for part in _pieces(array))
+
+    def masked(self, mask: PairMask) -> MaskedBlob:
+        """Return the update as a blob, with the mask added modulo 2^16."""
+        values = np.asarray(self.steps.flat(), np.int16)
+        mask.apply(values)
+        names = stored_layout(self.steps.layout, self.header.bits).names
+        return MaskedBlob(self.header, 0, Tensors({names[0]: np.array(self.shifts, np.int16), names[1]: values}))
+
+
+def _pieces(array: npt.NDArray[np.generic]) -> Iterator[npt.NDArray[np.generic]]:
+    """Yield a tensor's values in flat slices that fit a core's cache."""
+    return (array.reshape(-1)[start : start + BLOCK] for start in range(0, array.size, BLOCK))
+
+
+def _slices(file: BlobFile, layout: Layout, dtype: str, from_end: int = 1) -> Iterator[tuple[int, Float64]]:
+    """Yield a model's weights or a slot of a state in slices, each with its tensor's position, in constant memory."""
+    with open_blob(file.path, file.size) as opened:
+        opened.seek(file.size - from_end * layout.size * DTYPES[dtype].itemsize)
+        for index, size in enumerate(map(prod, layout.shapes)):
+            for start in range(0, size, BLOCK):
+                part = np.empty(min(BLOCK, size - start), DTYPES[dtype])
+                if not read_into(opened, part.view(np.uint8).data):
+                    raise BlobError(f"{file.path} ends too early", code=SIZE)
+                yield index, part.astype(np.float64, copy=False)
+
+
+def _largest(slices: Iterator[tuple[int, Float64]], layout: Layout) -> list[float]:
+    """Return each tensor's largest magnitude, or 0 if that is below `_NEGLIGIBLE`."""
+    largest = [0.0] * len(layout.names)
+    for index, values in slices:
+        largest[index] = max(largest[index], float(np.abs(values).max()))
+    return [value if value >= _NEGLIGIBLE else 0.0 for value in largest]

@@ -29,7 +29,7 @@ WEIGHTS = 82_000_000
 MBIT = 20.0
 ROUNDS = 3
 _TARGETS = {32: 1.2, 8: 0.6}
-_MEMORY_IN_MODELS = 50
+_MEMORY_IN_MODELS = 70
 """The free memory, in units of the model's size, with which all three runs can go on at the same time."""
 _TRAFFIC_WEIGHTS = 1_000_000
 _WAITING_WEIGHTS = 25_000_000

@@ -8,7 +8,8 @@ import random
 import subprocess
 import sys
 import threading
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from types import SimpleNamespace
 
 import pytest
 import s3
@@ -30,6 +31,7 @@ from fabric_fl.blobs import (
     upload_queue,
 )
 from fabric_fl.blobs.upload_queue import UploadQueue
+from fabric_fl.models import CommittedModels
 
 SIZE = 6_000_000
 DATA = random.Random(1).randbytes(SIZE)
@@ -204,10 +206,19 @@ def test_partial_files_go_with_their_blob_or_after_a_week(server, tmp_path):
     assert list(tmp_path.glob(".*.partial")) == [recent]
 
 
-def test_readers_that_are_not_authors_spread_evenly_over_the_authors(tmp_path):
-    readers = ["D", "E", "F", "G"]
-    orders = [BlobReader(BlobStore(tmp_path), {}, me).spread(("A", "B", "C"), readers) for me in readers]
-    assert ["".join(order) for order in orders] == ["ABC", "BCA", "CAB", "ABC"]
+def test_trainers_that_do_not_validate_spread_evenly_over_the_validators_stores(server, tmp_path):
+    task = SimpleNamespace(id="t", trainers=tuple("ABCDEFG"), validators=tuple("ABC"), horizon_rounds=20)
+    task.model = SimpleNamespace(size=SIZE)
+    chosen = ""
+    for trainer in "DEFG":
+        lines = {validator: Line() for validator in task.validators}
+        with ExitStack() as stack:
+            others = {name: web(stack.enter_context(relay(server.server_port, line))) for name, line in lines.items()}
+            models = CommittedModels(None, BlobReader(BlobStore(tmp_path / trainer), others, trainer), task)
+            models.cache_record(SimpleNamespace(j=1, digest=DIGEST, attested_by=task.validators))
+            models.weights(1)
+        chosen += "".join(name for name, line in lines.items() if line.down.carried)
+    assert chosen == "ABCA"
 
 
 # ---------------------------------------------------------------- uploads

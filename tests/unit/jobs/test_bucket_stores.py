@@ -6,10 +6,12 @@ import re
 import pytest
 import s3
 from organisations import ORGANISATIONS, TASK, Consortium
+from waiting import wait_for
 
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.blobs.remote import Remote
 
 ROUNDS = 4
 
@@ -52,3 +54,29 @@ def test_task_survives_failing_buckets_and_keeps_only_blobs_within_its_horizon(s
     assert [round_.status for round_ in consortium.ledgers["Org1MSP"].rounds(TASK)] == ["committed"] * ROUNDS
     asked = {re.sub(r" /bucket/Org\dMSP/[0-9a-f]{64}$", "", line) for line in server.asked}
     assert asked == {"GET", "PUT", "DELETE"}, "each request is about one blob: nothing is listed, moved or copied"
+
+
+def test_no_round_waits_for_the_upload_of_a_state(tmp_path, monkeypatch):
+    put = Remote._put
+    with AggregationWorker() as worker:
+        consortium = Consortium(tmp_path, worker=worker)
+        consortium.stores = {
+            msp_id: BlobStore(f"memory://{tmp_path.name}/{msp_id}", scratch=tmp_path / msp_id / "copies")
+            for msp_id in ORGANISATIONS
+        }
+        consortium.create_task(k=3, min_updates=3, budget=0, rounds=3, patience_s=120)
+        ledger = consortium.ledgers["Org1MSP"]
+
+        def put_later(store, filesystem, source, path):
+            """Take no state until the last model is committed, which therefore must not depend on one."""
+            models = range(1, ledger.latest_model(TASK).j + 1)
+            if source.name in {ledger.model(TASK, number).state for number in models}:
+                wait_for(lambda: ledger.latest_model(TASK).j == 3, 100)
+            put(store, filesystem, source, path)
+
+        monkeypatch.setattr("fabric_fl.blobs.remote._TIMEOUT_S", 100.0)
+        monkeypatch.setattr(Remote, "_put", put_later)
+        consortium.run(seconds=300)
+
+    states = [ledger.model(TASK, number).state for number in (1, 2, 3)]
+    assert all(store.has(state) for store in consortium.stores.values() for state in states)

@@ -74,7 +74,7 @@ class LineTask:
 def running(lines: Sequence[Line], weights: int, *, has_buckets: bool, **fields: Any) -> Iterator[LineTask]:
     """Create a task without scores for one organisation on each line, and start their jobs.
 
-    Every store has the initial model beforehand, so that all rounds move the same bytes.
+    Every model needs all updates, and every store has the initial model beforehand, so that all rounds move the same bytes.
 
     Args:
         lines: The organisations' lines. A web server is behind its owner's line, and a bucket is outside.
@@ -87,7 +87,8 @@ def running(lines: Sequence[Line], weights: int, *, has_buckets: bool, **fields:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-", ignore_cleanup_errors=True)))
         network = stack.enter_context(fl.local_network([f"Org {number}" for number in numbers], directory=folder))
         creator = network["Org 1"]
-        creator.create_task(TASK, fl.weights_of(line_model.initial(weights)), scoring={"rule": "none"}, **fields)
+        fields = {"k": len(lines), "min_updates": len(lines), "scoring": {"rule": "none"}, **fields}
+        creator.create_task(TASK, fl.weights_of(line_model.initial(weights)), **fields)
         digest, server = creator.ledger.task(TASK).model.initial, stack.enter_context(serving(folder))
 
         def url(client: Line, owner: Line | None = None) -> str:

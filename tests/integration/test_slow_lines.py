@@ -9,7 +9,7 @@ WEIGHTS = 750_000  # 3 MB
 def test_rounds_survive_breaking_lines_and_a_job_that_is_killed_during_a_download():
     lines = [Line(up=2e6, down=2e6, breaks_after=2_000_000) for _ in range(3)]  # No blob passes without a break.
     lines[2].down.rate = 2e5  # until the kill, which therefore comes long before the end
-    with running(lines, WEIGHTS, has_buckets=False, rounds=1, min_updates=3) as task:
+    with running(lines, WEIGHTS, has_buckets=False, rounds=1) as task:
         store = task.folder / "org3" / "blobs"
         task.wait_until(lambda: any(path.stat().st_size for path in store.glob(".*.partial")))
         task.kill(3)
@@ -22,7 +22,7 @@ def test_rounds_survive_breaking_lines_and_a_job_that_is_killed_during_a_downloa
 
 def test_with_buckets_every_blob_reaches_each_validators_bucket_once():
     lines = [Line(up=4e6) for _ in range(3)]
-    with running(lines, WEIGHTS, has_buckets=True, rounds=2, min_updates=3) as task:
+    with running(lines, WEIGHTS, has_buckets=True, rounds=2) as task:
         task.wait_for_jobs()
         expected = []
         for number in (1, 2):
@@ -35,7 +35,7 @@ def test_with_buckets_every_blob_reaches_each_validators_bucket_once():
 
 def test_a_validator_that_the_others_overtake_computes_the_model_instead_of_downloading_it():
     lines = [Line(), Line(), Line(down=2e5)]
-    with running(lines, WEIGHTS, has_buckets=False, rounds=1, min_updates=3) as task:
+    with running(lines, WEIGHTS, has_buckets=False, rounds=1) as task:
         task.wait_for_model(1)
         lines[2].down.rate = None
         task.wait_for_jobs()

@@ -15,7 +15,7 @@ from fabric_fl.blobs.errors import BlobStoreError
 from fabric_fl.blobs.local import Directory
 from hlf.osutil import portability
 
-_PREFIX = "fabric-fl-"
+_PREFIX = "fabric-fl-copies-"  # A local network's temporary folder begins with fabric-fl-, and has a lock file too.
 _LOCK = ".lock"
 _MAX_UNUSED_COPIES = 4
 """Unused copies that are kept, because a round asks for the same model and state several times."""

@@ -21,8 +21,8 @@ from typing import Any, NoReturn
 
 from fabric_fl.aggregation.errors import HEADER, BlobError
 
-HEADER_LIMIT = 1 << 20
-"""Maximum header size in bytes: enough for ten thousand tensors, and small enough to read safely."""
+HEADER_LIMIT = 100_000_000
+"""Maximum header size in bytes, as in safetensors. The state of 100,000 tensors with the longest names fits."""
 
 MAX_RANK = 16
 """Maximum number of axes. It is checked first, because multiplying thousands of hostile axis lengths is slow."""

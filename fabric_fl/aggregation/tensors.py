@@ -16,7 +16,7 @@ from fabric_fl.aggregation.header import MAX_RANK
 
 Array = npt.NDArray[np.generic]
 
-MAX_TENSORS = 10_000
+MAX_TENSORS = 100_000
 MAX_ELEMENTS = 1 << 40
 
 _NAME = re.compile(r"([0-9]{3,5}):[A-Za-z0-9_.>/-]{1,200}")

@@ -36,8 +36,10 @@ from fabric_fl.aggregation import (
 from fabric_fl.aggregation.masking import self_test
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.sums import Group
+from fabric_fl.aggregation.masking.narrow import NarrowUpdate, shared_shifts
+from fabric_fl.aggregation.masking.sums import Group, NarrowGroup
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
+from fabric_fl.aggregation.narrowing import packed_update, quantised_values
 from fl_chaincode import hashes
 from fl_chaincode.training import mask_groups, selection
 
@@ -70,6 +72,7 @@ def main() -> None:
         "blobs": blobs,
         "quantisation": quantisation,
         "masking": masking,
+        "narrow": narrow,
         "hashes": ledger_hashes,
         "rounds": rounds,
     }
@@ -179,6 +182,44 @@ def _masked_round(number: int, examples: tuple[int, ...], bound: int, opened: st
     facts = {"round": number, "base": "ab" * 32, "f": F, "bound": bound, "shift": weighing.shift, "members": members}
     facts |= {"opened": opened} if opened else {}
     return {"task": TASK, **facts, "sum": total.tolist(), "num_examples": sum(examples), "mean": mean.tolist()}
+
+
+def narrow() -> dict[str, Any]:
+    """A plain update with 8 bits in three blocks of different scales, and a masked round with 16 bits."""
+    generator = np.random.default_rng(8)
+    facts = {"task": TASK, "round": 2, "base": "ab" * 32, "f": F, "bound": BOUND}
+    delta = np.concatenate([_random(generator, (size,), scale) for size, scale in ((64, 1e-5), (64, 0.1), (5, 100))])
+    q = quantise(Tensors.in_order([("kernel", delta[:100]), ("bias", delta[100:])]), F, BOUND)
+    blob = packed_update(UpdateHeader(TASK, 2, "Org1MSP", "ab" * 32, 120, F, bits=8), q, BOUND)
+    plain = {"participant": "Org1MSP", "num_examples": 120, "unrounded": q.flat().tolist(), "blob": encode(blob).hex()}
+
+    keys = {member: self_test.sample_key(member) for member in self_test.MEMBERS}
+    changes, examples = [0.5, 0.001, 0.03125, 0.0], (7, 120, 30)
+    shifts, members, rows = shared_shifts(changes, F, BOUND), [], []
+    for (member, key), weight in zip(keys.items(), examples, strict=True):
+        secrets = key.secrets(ROUND, TASK, 2, member, {other: keys[other].public for other in keys if other != member})
+        own = _tensors(list(0.7 * generator.standard_normal(6)), np.float32)
+        header = UpdateHeader(TASK, 2, member, "ab" * 32, weight, F, bits=16)
+        update = NarrowUpdate.of(
+            header, UpdateWeighting(weight, sum(examples), F, BOUND, {"rule": "none"}), own, shifts
+        )
+        masked = update.masked(PairMask.of(member, secrets))
+        rows.append(masked.tensors.arrays()[1])
+        members.append(
+            {
+                "participant": member,
+                "num_examples": weight,
+                "secrets": {other: secret.hex() for other, secret in secrets.items()},
+                "delta": own.flat().astype("<f4").tobytes().hex(),
+                "x": update.steps.flat().tolist(),
+                "blob": encode(masked).hex(),
+            }
+        )
+    mean = np.empty(6, np.int32)
+    if not NarrowGroup([np.array(shifts, np.int16)], own.layout, BOUND).mean(np.array(rows, np.int32), mean):
+        raise ValueError("the group's sum is refused")
+    group = {"sizes": [4, 1, 1, 0], "changes": changes, "shifts": shifts, "members": members, "mean": mean.tolist()}
+    return {"plain": facts | plain | {"q": quantised_values(blob, q.layout).flat().tolist()}, "masked": facts | group}
 
 
 def ledger_hashes() -> dict[str, Any]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from math import ceil, prod, sqrt
 from statistics import median_low
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -33,24 +34,29 @@ _NEGLIGIBLE = 2.0**-100
 """Smaller changes count as none, so a member whose process flushes subnormal numbers to zero gets the same shifts."""
 
 
-def last_changes(before: BlobFile, after: BlobFile, layout: Layout, server: Mapping[str, str]) -> list[float]:
-    """Return each tensor's largest mean update in a round, from the verified models before and after it.
+def last_changes(
+    before: BlobFile, after: BlobFile, state: BlobFile | None, layout: Layout, server: Mapping[str, Any]
+) -> list[float]:
+    """Return about how large each tensor's largest mean update was in a committed round.
 
-    This holds for the server steps that are not adaptive. With momentum, it is the largest value of the momentum.
+    Args:
+        before: The verified model from which the round started.
+        after: The verified model that it committed.
+        state: The verified state that it committed, if the server step is adaptive; otherwise None. Such a step moves
+            all weights about equally far, so only its slot `v`, the last before `w`, shows the size of the updates.
+        layout: Names and shapes of the model's tensors.
+        server: The task's server step.
     """
     pairs = zip(_slices(before, layout, "F32"), _slices(after, layout, "F32"), strict=True)
-    differences = ((index, old - new) for (index, old), (_, new) in pairs)
-    return [change / float(server["learning_rate"]) for change in _largest(differences, layout)]
-
-
-def recent_changes(state: BlobFile, layout: Layout, server: Mapping[str, str]) -> list[float]:
-    """Return each tensor's largest recent mean update, from the verified state of an adaptive server step.
-
-    Such a step moves all weights about equally far, so only its slot `v`, the last before `w`, shows the updates' size.
-    """
-    # v has only 1 - beta_2 of the newest square. The range is to be at least twice the newest update.
-    factor = max(1.0, 2 / HEADROOM / sqrt(1 - float(server.get("beta_2", 0))))
-    return [factor * sqrt(square) for square in _largest(_slices(state, layout, "F64", from_end=2), layout)]
+    moved = _largest(((index, old - new) for (index, old), (_, new) in pairs), layout)
+    if state is None:
+        changes = [distance / float(server["learning_rate"]) for distance in moved]
+    else:
+        # v has only 1 - beta_2 of the newest square, and the range is to be at least twice the newest update.
+        factor = max(1.0, 2 / HEADROOM / sqrt(1 - float(server.get("beta_2", 0))))
+        changes = [factor * sqrt(square) for square in _largest(_slices(state, layout, "F64", from_end=2), layout)]
+    averaged = set(server.get("statistics", ()))  # Running statistics move by the plain mean under every step.
+    return [moved[index] if index in averaged else change for index, change in enumerate(changes)]
 
 
 def shared_shifts(changes: Sequence[float], f: int, bound: int) -> tuple[int, ...]:

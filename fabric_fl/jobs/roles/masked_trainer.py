@@ -12,7 +12,7 @@ from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
 from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked, server_step
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.narrow import HEADROOM, NarrowUpdate, last_changes, recent_changes, shared_shifts
+from fabric_fl.aggregation.masking.narrow import HEADROOM, NarrowUpdate, last_changes, shared_shifts
 from fabric_fl.aggregation.masking.self_test import require_reference_masks
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob, replace_mask
 from fabric_fl.jobs.context import JobContext
@@ -412,9 +412,8 @@ class MaskedRole:
     def _committed_changes(self, j: int) -> list[float]:
         """Return how much each tensor changed before model `j`, from files that all members have alike."""
         models, server = self._context.models, self._context.task.server.to_json()
-        if "v" in server_step(server).slots and (state := models.files(j).state) is not None:
-            return recent_changes(state, models.layout(j), server)
-        return last_changes(models.weights(j - 1), models.weights(j), models.layout(j), server)
+        state = models.files(j).state if "v" in server_step(server).slots else None
+        return last_changes(models.weights(j - 1), models.weights(j), state, models.layout(j), server)
 
     def _pair_mask(self, masking: MaskingEntry, number: int, opened: str) -> PairMask:
         """Return this organisation's secure aggregation mask for a round, derived from its group's keys."""

@@ -21,7 +21,7 @@ def read(name):
 BLOBS, QUANTISATION, MASKING, HASHES, ROUNDS = map(read, ("blobs", "quantisation", "masking", "hashes", "rounds"))
 
 
-@pytest.mark.parametrize("name", ["blobs", "quantisation", "masking", "ledger_hashes", "rounds"])
+@pytest.mark.parametrize("name", ["blobs", "quantisation", "masking", "narrow", "ledger_hashes", "rounds"])
 def test_stored_vectors_equal_the_generators_output(name):
     assert json.loads(json.dumps(getattr(generate, name)())) == read(name.removeprefix("ledger_"))
 
@@ -113,6 +113,42 @@ def test_masked_blobs_add_up_to_the_mean_that_integers_give(case):
     assert case["sum"] == totals
     assert all(independent_masking.possible(total, examples, 3, bound, shift) for total in totals)
     assert case["mean"] == [independent_masking.group_mean(total, examples, bound, shift) for total in totals]
+
+
+def test_the_vector_with_8_bits_holds_each_value_to_within_its_blocks_smallest_step():
+    case = read("narrow")["plain"]
+    data = bytes.fromhex(case["blob"])[-3 * 65 :]
+
+    assert bytes.fromhex(case["blob"]) == independent.packed_blob(case, data)
+    assert case["q"] == independent.unpacked(data, 133)
+    assert len(set(data[::65])) == 3
+    for start, shift in zip((0, 64, 128), data[::65], strict=True):
+        before, after = case["unrounded"][start : start + 64], case["q"][start : start + 64]
+        assert shift == next(s for s in range(25) if max(map(abs, before)) <= 127 * 2**s)
+        assert all(abs(a - b) < 2**shift and abs(b) <= case["bound"] for a, b in zip(before, after, strict=True))
+
+
+def test_masked_vectors_with_16_bits_add_up_to_the_mean_that_integers_give():
+    case = read("narrow")["masked"]
+    f, bound, examples = case["f"], case["bound"], sum(member["num_examples"] for member in case["members"])
+    assert case["shifts"] == independent_masking.narrow_shifts([Fraction(c) for c in case["changes"]], f, bound)
+    shifts = [shift for shift, size in zip(case["shifts"], case["sizes"], strict=True) for _ in range(size)]
+    totals, clipped = [0] * 6, 0
+    for member in case["members"]:
+        share = Fraction(member["num_examples"], examples)
+        delta = independent.floats(bytes.fromhex(member["delta"]), "F32")
+        for x, value, shift in zip(member["x"], delta, shifts, strict=True):
+            most = int(min(30_000, bound // 2**shift) * share)
+            exact = independent.quantise(value, f, bound) * share / 2**shift
+            assert abs(x - max(-most, min(most, exact))) < 1
+            clipped += abs(exact) > most
+        secrets = {other: bytes.fromhex(secret) for other, secret in member["secrets"].items()}
+        mask = independent_masking.narrow_mask(member["participant"], secrets, 6)
+        y = [independent_masking.signed(a + b, 16) for a, b in zip(member["x"], mask, strict=True)]
+        assert bytes.fromhex(member["blob"]) == independent.narrow_masked_blob(case | member, case["shifts"], y)
+        totals = [independent_masking.signed(a + b, 16) for a, b in zip(totals, y, strict=True)]
+    assert clipped
+    assert case["mean"] == [total * 2**shift for total, shift in zip(totals, shifts, strict=True)]
 
 
 @pytest.mark.parametrize("case", ROUNDS, ids=lambda case: f"{case['server']['step']}, {case['aggregation']['rule']}")

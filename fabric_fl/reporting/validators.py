@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fabric_fl.aggregation.sizes import update_bytes
 from fabric_fl.ledger.display_names import in_words, organisations
 from fl_chaincode.records import Task
 
@@ -35,13 +36,13 @@ def traffic_warning(task: Task, *, in_form: bool = False) -> str:
     remedy = f"{DRAWN} validators are usually enough" if in_form else f"a task file without `validators` has {DRAWN}"
     return (
         f"each of {count} validators reads the updates of {task.k} trainers, which moves about "
-        f"{_format_bytes(count * task.k * task.model.size)} in each round; {remedy}"
+        f"{format_bytes(count * task.k * update_bytes(task.model.size, task.bits))} in each round; {remedy}"
     )
 
 
-def _format_bytes(count: int) -> str:
-    """Format a number of bytes in kB, MB or GB, with three significant digits."""
-    for unit, scale in (("GB", 1e9), ("MB", 1e6)):
-        if count >= scale:
+def format_bytes(count: int) -> str:
+    """Format a number of bytes in kB, MB, GB or TB, with three significant digits."""
+    for unit, scale in (("TB", 1e12), ("GB", 1e9), ("MB", 1e6)):
+        if count >= 0.9995 * scale:  # Three digits would round it to 1000 of the next smaller unit.
             return f"{count / scale:.3g} {unit}"
     return f"{count / 1e3:.3g} kB"

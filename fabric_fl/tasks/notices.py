@@ -9,14 +9,22 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from fabric_fl.aggregation.sizes import round_bytes, update_bytes
 from fabric_fl.reporting.contributions import creation_notices
 from fabric_fl.reporting.masking_notice import unrounded_metric_warning
-from fabric_fl.reporting.validators import traffic_warning
+from fabric_fl.reporting.validators import format_bytes, traffic_warning
+from fabric_fl.tasks.training_checks import can_narrow
 from fl_chaincode.records import Task
+from fl_chaincode.specification import narrow_bits
+
+_LARGE_MODEL_BYTES = 50 * 10**6
+"""From this size on, a model takes 20 seconds on a line of 20 Mbit/s, and its creator is told what a round needs."""
+_TRAINER_MEMORY = 3
+"""How many times the size of its model a trainer's job needs at most, besides the model and its training."""
 
 
 def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
-    """Return warnings for a task's creator about its scoring, payments, privacy and network traffic.
+    """Return warnings for a task's creator about its scoring, payments, privacy, network traffic and size.
 
     The task need not be on the ledger yet.
     """
@@ -24,8 +32,34 @@ def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
         *creation_notices(task, in_form=in_form),
         unrounded_metric_warning(task),
         traffic_warning(task, in_form=in_form),
+        large_model_notice(task, in_form=in_form),
     )
     return tuple(filter(None, notices))
+
+
+def large_model_notice(task: Task, *, in_form: bool = False) -> str:
+    """Return the memory, traffic and disk that a round needs, and how `bits` would lower them; "" for a small model."""
+    size = task.model.size
+    if size < _LARGE_MODEL_BYTES:
+        return ""
+    update, stored = update_bytes(size, task.bits), round_bytes(size, task.bits, task.k, task.server.step)
+    kept = min(task.horizon_rounds, task.rounds)
+    # A member that trains and validates needs no transfer of its own update.
+    own = int(set(task.trainers) <= set(task.validators))
+    fetched = task.k - int(task.k == len(task.trainers) and set(task.validators) <= set(task.trainers))
+    notice = (
+        f"The model of {task.id} has {format_bytes(size)}. A trainer needs up to "
+        f"{format_bytes(_TRAINER_MEMORY * size)} of memory in addition to its model and its training. In each round, "
+        f"up to {format_bytes((len(task.validators) - own) * update)} are fetched from a trainer's store, and a "
+        f"validator downloads up to {format_bytes(fetched * update)} and stores {format_bytes(stored)}, which makes "
+        f"{format_bytes(kept * stored)} within the horizon (`horizon_rounds` is {task.horizon_rounds})."
+    )
+    if task.bits is not None or task.adds_up or not can_narrow(task.model.kind):
+        return notice
+    bits = narrow_bits(is_masked=task.masking is not None)
+    narrow = format_bytes(update_bytes(size, bits))
+    setting = f"a task file with `bits: {bits}`" if in_form else f"`bits` set to {bits}"
+    return f"{notice} With {setting}, an update would have {narrow} instead of {format_bytes(size)}."
 
 
 def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Iterator[str]:

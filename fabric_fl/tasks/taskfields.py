@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.aggregation.millionths import ERROR_METRICS
+from fabric_fl.aggregation.sizes import round_bytes
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
 
@@ -16,6 +17,10 @@ _DEFAULT_MAX_SELECTED = 8
 """How many trainers take part in each round, at most, if the file does not say it."""
 _KEEP_ALL_BELOW_BYTES = 10**9
 """By default, all updates of a task are kept if they need fewer bytes than this."""
+_HORIZON_BYTES = 10**10
+"""By default, a large model's task keeps as many rounds as fit this many bytes at each validator."""
+_LEAST_HORIZON = 2
+"""The default keeps at least so many rounds, because scores compare a round with the one before it."""
 
 
 MAX_WEIGHT_RATIO = 3
@@ -168,7 +173,7 @@ FIELDS: Mapping[str, TaskField] = {
     "horizon_rounds": TaskField(
         "for how many models the updates are kept, so that rounds can be recomputed",
         20,
-        otherwise="`rounds`, if that takes less than 1 GB; otherwise 20",
+        otherwise="`rounds`, if that takes less than 1 GB; otherwise as many as fit 10 GB, from 2 to 20",
     ),
 }
 
@@ -275,12 +280,17 @@ def _with_privacy_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _default_horizon_rounds(spec: Mapping[str, Any]) -> int:
-    """Return the default number of rounds for which updates are kept: all if they need under 1 GB, otherwise 20."""
+    """Return the default number of rounds for which updates are kept.
+
+    That is all rounds if they need under 1 GB, and otherwise as many as fit 10 GB, from 2 to 20.
+    """
     rounds, size, usual = spec["rounds"], _nested_setting(spec, "model", "size"), int(FIELDS["horizon_rounds"].default)
-    if not isinstance(rounds, int) or not isinstance(size, int) or rounds < 1:
+    if not all(isinstance(number, int) and number > 0 for number in (rounds, size, spec["k"])):
         return usual
-    left_by_one = (len(spec["trainers"]) + 3) * size  # the updates, the model, and its state of twice the size
-    return rounds if rounds * left_by_one < _KEEP_ALL_BELOW_BYTES else usual
+    left_by_one = round_bytes(size, spec.get("bits"), spec["k"], str(_nested_setting(spec, "server", "step")))
+    if rounds * left_by_one < _KEEP_ALL_BELOW_BYTES:
+        return int(rounds)
+    return max(_LEAST_HORIZON, min(usual, _HORIZON_BYTES // left_by_one))
 
 
 def _default_min_updates(spec: Mapping[str, Any]) -> int:

@@ -12,7 +12,7 @@ from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.personalisation import own_names
 from fabric_fl.learning.registry import kind_of, require_optimizer
-from fl_chaincode.specification import ROBUST, SCAFFOLD, SETTINGS
+from fl_chaincode.specification import ROBUST, SCAFFOLD, SETTINGS, narrow_bits
 
 
 def require_training(spec: Mapping[str, Any]) -> None:
@@ -25,12 +25,8 @@ def require_training(spec: Mapping[str, Any]) -> None:
     optimizer, algorithm = str(training.get("optimizer")), training.get("algorithm")
     require_optimizer(spec["model"]["kind"], optimizer, noise=has_noise)
     settings_of(optimizer, [item for item in training.items() if item[0] in SETTINGS])
-    kind = kind_of(spec["model"]["kind"])
-    if spec.get("bits") is not None and (kind.adapter or kind.results):
-        raise _model_option_error(
-            f"a task of the kind {spec['model']['kind']} adds exact totals, which fewer bits would round",
-            "Leave out `bits`.",
-        )
+    if spec.get("bits") is not None:
+        _require_bits(spec["bits"], spec["model"]["kind"], is_masked="masking" in spec)
     if algorithm is not None and has_noise:
         raise _model_option_error(f"training with noise has no {algorithm}", "Leave out `algorithm` or `privacy`.")
     if algorithm == SCAFFOLD and not (optimizer == "sgd" and _uses_weighted_mean(spec)):
@@ -38,6 +34,24 @@ def require_training(spec: Mapping[str, Any]) -> None:
             "scaffold needs plain gradient steps and their mean to compute its correction",
             "Use the optimizer sgd, the server step fedavg, and the rule none or norm-bound; or choose fedprox.",
         )
+
+
+def _require_bits(bits: Any, kind: str, *, is_masked: bool) -> None:
+    """Reject `bits` that do not suit a task. The contract would do so only after the records have been counted."""
+    if not can_narrow(kind):
+        raise _model_option_error(
+            f"a task of the kind {kind} adds exact totals, which fewer bits would round", "Leave out `bits`."
+        )
+    if bits != (narrow := narrow_bits(is_masked=is_masked)):
+        raise _model_option_error(
+            f"`bits` is {bits!r}, but updates have 8 bits without masking, 16 with masking, or 32",
+            f"For this task, choose bits {narrow} or 32.",
+        )
+
+
+def can_narrow(kind: str) -> bool:
+    """Return whether updates of this kind of model may have fewer than 32 bits, because they are not exact totals."""
+    return not (kind_of(kind).adapter or kind_of(kind).results)
 
 
 def require_own_layers(spec: Mapping[str, Any], initial: bytes) -> None:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobStore
@@ -16,9 +17,12 @@ NAMES = ("North", "South", "East")
 
 
 def network_in_memory(
-    folder: Path, notices: list[str], trainers: Sequence[Trainer | None] = (None,) * 3
+    folder: Path, notices: list[str], trainers: Sequence[Trainer | None] = (None,) * 3, **options: Any
 ) -> LocalNetwork:
-    """Return three registered organisations, of which North has 100,000 tokens. `notices` gets what they report."""
+    """Return three registered organisations, of which North has 100,000 tokens. `notices` gets what they report.
+
+    `options` are passed to each `Participant`.
+    """
     ids = [f"Org{number}MSP" for number in (1, 2, 3)]
     chain, resources = MemoryLedger(ids), ExitStack()
     stores = {msp_id: BlobStore(folder / msp_id / "store") for msp_id in ids}
@@ -37,6 +41,7 @@ def network_in_memory(
             worker=worker,
             on_wait=notices.append,
             spent=SpentFile(folder / msp_id / "spent.json", private),
+            **options,
         )
         resources.enter_context(me).register(name)
     for me in list(members.values())[:2]:

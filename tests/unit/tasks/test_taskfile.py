@@ -331,9 +331,9 @@ def test_unregistered_trainer_name_is_rejected_with_the_registered_names(hospita
 
 @pytest.mark.parametrize(
     ("rounds", "size", "horizon"),
-    [(5, 10**6, 5), (166, 10**6, 166), (167, 10**6, 20), (5, 10**8, 20), ("many", 1, 20)],
+    [(5, 10**6, 5), (166, 10**6, 166), (167, 10**6, 20), (5, 10**8, 16), (20, 10**9, 2), ("many", 1, 20)],
 )
-def test_default_horizon_keeps_all_rounds_that_fit_in_a_gigabyte(rounds, size, horizon):
+def test_default_horizon_keeps_all_rounds_that_fit_in_a_gigabyte_or_else_ten_gigabytes(rounds, size, horizon):
     given = {"trainers": ["Org1MSP", "Org2MSP", "Org3MSP"], "rounds": rounds, "model": {"size": size}}
     assert with_defaults(given)["horizon_rounds"] == horizon  # a round leaves three updates and three times the model
 

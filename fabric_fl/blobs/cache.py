@@ -18,7 +18,7 @@ from fabric_fl.blobs.local import Directory
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import sync
 
-_PREFIX = "fabric-fl-"
+_PREFIX = "fabric-fl-copies-"  # A local network's temporary folder begins with fabric-fl-, and has a lock file too.
 _LOCK = ".lock"
 _UNSENT = ".unsent"
 _MARK = re.compile(r"[0-9a-f]{64}\.\d")

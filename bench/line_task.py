@@ -74,7 +74,7 @@ class LineTask:
 def running(lines: Sequence[Line], weights: int, *, has_buckets: bool, **fields: Any) -> Iterator[LineTask]:
     """Create a task without scores for one organisation on each line, and start their jobs.
 
-    Every model needs all updates, and every store has the initial model beforehand, so that all rounds move the same bytes.
+    All rounds move the same bytes: every model needs all updates, and every store has the initial model beforehand.
 
     Args:
         lines: The organisations' lines. A web server is behind its owner's line, and a bucket is outside.

@@ -59,6 +59,7 @@ nav:
           - own-code.md
           - TensorFlow Federated: tff.md
           - models.md
+          - large-models.md
           - api.md
           - Task files: tasks.md
           - Compared with Flower: flower.md

@@ -18,6 +18,7 @@ FILE = Path(__file__).with_name("results.json")
 ROOT = Path(__file__).parent.parent
 PAGE = FILE.with_name("README.md")
 MANUAL = ROOT / "docs" / "measured.md"
+LARGE_MODELS = ROOT / "docs" / "large-models.md"
 _WRITTEN = (":!*results.json", ":!*.md", ":!docs/pictures")  # Earlier parts of a run change these files.
 MAIN = (
     *("rounds", "rounds on Fabric", "organisations on Fabric", "scoring", "masked rounds", "page", "waiting"),
@@ -96,6 +97,31 @@ def save(part: str, results: Sequence[Result]) -> None:
 def write_costs() -> None:
     """Regenerate the manual's tables of what a round costs from the saved benchmark results."""
     replace_block(MANUAL, "costs", costs.text(json.loads(FILE.read_text())))
+    for name, text in large_model_tables().items():
+        replace_block(LARGE_MODELS, name, text)
+
+
+def large_model_tables() -> dict[str, str]:
+    """Return the tables of the page on large models, by the name of their block, for the parts that were measured."""
+    parts = json.loads(FILE.read_text())
+    renderers = {"rounds": ("large model", _large_rounds_table), "traffic": ("traffic", _traffic_tables)}
+    return {name: render(parts[part]) for name, (part, render) in renderers.items() if part in parts}
+
+
+def _large_rounds_table(part: Any) -> str:
+    """Return the table of rounds over slow lines, with the load under which they ran."""
+    conditions = f"All processes shared {part['cores']} cores, whose load was {part['load']:.0f} at the end."
+    return f"{_results_as_markdown([part])}\n\n{conditions}"
+
+
+def _traffic_tables(part: Any) -> str:
+    """Return the table of bytes up and down, and that of the time for which a round with buckets waits."""
+    *moved, waiting = part["results"]
+    lines = ["| stores | organisation | up | down |", "|---|---|--:|--:|"]
+    for up, down in zip(moved[::2], moved[1::2], strict=True):
+        stores, role, _ = up["name"].partition(": ")[2].split(", ")
+        lines.append(f"| {stores} | {role} | {up['value']:.1f} | {down['value']:.1f} |")
+    return "\n".join((*lines, "", _results_as_markdown([{"results": [waiting]}])))
 
 
 def block(name: str, text: str) -> str:

@@ -11,6 +11,8 @@ PAGE = Path(__file__).parents[2] / "bench" / "README.md"
 def test_the_page_shows_the_results_that_are_committed():
     assert results.block("bench", results.tables()) in PAGE.read_text()
     assert results.block("costs", costs.text(json.loads(results.FILE.read_text()))) in results.MANUAL.read_text()
+    for name, text in results.large_model_tables().items():
+        assert results.block(name, text) in results.LARGE_MODELS.read_text()
 
 
 def test_saving_results_renews_the_pages_table_and_nothing_else(tmp_path, monkeypatch):

@@ -94,7 +94,7 @@ def specification(what: str, text: str) -> Task:
             seed=fields.integer("seed", 0) if "seed" in fields else None,
             own=fields.sorted_unique("own", args.text(200), low=1) if "own" in fields else None,
             sending=fields.take("sending", args.nullable(args.one_of("sealed"))) if "sending" in fields else None,
-            bits=fields.take("bits", args.nullable(_decode_bits)) if "bits" in fields else None,
+            bits=fields.take("bits", args.nullable(_BITS)) if "bits" in fields else None,
         )
     _check_task_consistency(task)
     return task
@@ -274,6 +274,9 @@ def _decode_bits(what: str, value: Any) -> int | None:
     if type(value) is not int or value not in (8, 16, 32):
         raise invalid(what, "8 without masking, 16 with masking, or 32")
     return None if value == 32 else value
+
+
+_BITS = args.Form(_decode_bits, {"type": "integer", "enum": [8, 16, 32]}, None)
 
 
 def _decode_aggregation_spec(fields: Fields) -> AggregationSpec:

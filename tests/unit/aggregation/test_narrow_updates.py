@@ -115,10 +115,10 @@ def test_shapley_values_of_narrow_updates_are_their_effects_on_a_linear_loss(nar
     inputs, _, values, weights = narrow_round
     everyone = [update.participant for update in inputs.updates]
 
-    found = shapley_round(inputs, everyone, aggregate, lambda model: float(model.tensors.flat()[0]), tmp_path)
+    gains = shapley_round(inputs, everyone, aggregate, lambda model: float(model.tensors.flat()[0]), tmp_path)
 
     expected = 1e6 * values[:, 0] * weights / weights.sum() / 2**inputs.f
-    assert [float(value) for value in found.values()] == pytest.approx(expected, abs=2)
+    assert [float(value) for value in gains.values()] == pytest.approx(expected, abs=2)
 
 
 def test_8_bits_take_65_bytes_for_64_weights_and_the_same_bytes_again():

@@ -12,7 +12,7 @@ from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
 from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked, server_step
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.narrow import HEADROOM, NarrowUpdate, last_changes, shared_shifts
+from fabric_fl.aggregation.masking.narrow import NarrowUpdate, last_changes, shared_shifts
 from fabric_fl.aggregation.masking.self_test import require_reference_masks
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob, replace_mask
 from fabric_fl.jobs.context import JobContext
@@ -400,9 +400,9 @@ class MaskedRole:
             most = max(update.clipped, key=update.clipped.__getitem__).partition(":")[2]
             self._context.notify(
                 f"In round {round_.number} of {header.task}, 16 bits clipped {sum(update.clipped.values()):,} of the "
-                f"{trained.delta.size:,} values of your update, most of them in {most}: they exceed {HEADROOM} times "
-                "the last committed change. The range adapts in each round. If this recurs, ask the task's creator "
-                "for a task without `bits`."
+                f"{trained.delta.size:,} values of your update, most of them in {most}: they are far larger than the "
+                "last committed change. The range adapts in each round. If this recurs, ask the task's creator for a "
+                "task without `bits`."
             )
         if self._scaffold is not None:
             unit = 2.0**-weighting.f * weighting.group / weighting.num_examples

@@ -83,7 +83,7 @@ def packed_update(header: UpdateHeader, q: Tensors, bound: int, limit: Fraction 
     def rounded(factor: float) -> UpdateBlob:
         blocks, round_at_random = np.empty(stored.shapes[0], np.int8), random_rounding(header)
         for start, part in flat_slices(q):
-            x = np.pad(part * factor, (0, -part.size % PACKED)).reshape(-1, PACKED)
+            x = np.pad(np.multiply(part, factor, dtype=np.float64), (0, -part.size % PACKED)).reshape(-1, PACKED)
             shifts = np.searchsorted(_MOST_BY_SHIFT, np.abs(x).max(axis=1))[:, np.newaxis]
             most = np.minimum(_LARGEST, bound >> shifts)
             rows = blocks[start // PACKED :][: len(x)]

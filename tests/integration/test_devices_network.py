@@ -37,6 +37,7 @@ id: wear
 trainers: [Org1MSP, Org2MSP, Org3MSP]
 rounds: 2
 masking: {groups: 1}
+bits: 16
 model: {kind: numpy-mlp, hidden: 4}
 data: schema.yaml
 training: {optimizer: sgd, learning_rate: "0.5", epochs: 5, batch_size: 16}

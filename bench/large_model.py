@@ -11,6 +11,7 @@ import json
 import os
 import socket
 import subprocess
+import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -67,6 +68,7 @@ def _round(weights: int, rate: float, bits: int) -> tuple[float, float]:
         ends = [task.wait_for_model(number) for number in range(1, ROUNDS + 1)]
         task.wait_for_jobs()
     busiest = max(direction.carried for line in lines for direction in (line.up, line.down))
+    print(f"a round with {bits} bits took {_after_first(ends):.0f} s", file=sys.stderr)
     return _after_first(ends), busiest / ROUNDS / rate
 
 
@@ -87,7 +89,11 @@ def _flower_round(weights: int, rate: float) -> tuple[float, str]:
         retry_on(OSError, lambda: socket.create_connection(("127.0.0.1", port)).close(), 0.5, 300)
         for seed in range(3):
             start("client", stack.enter_context(relay(port, Line(rate, rate))), seed)
-        answer = json.loads(server.communicate()[0])
+        printed = server.communicate()[0]
+        if server.returncode:
+            raise RuntimeError(f"Flower's server ended with status {server.returncode}; -9 may mean too little memory")
+    answer = json.loads(printed)
+    print(f"a round of Flower took {_after_first(answer['ends']):.0f} s", file=sys.stderr)
     return _after_first(answer["ends"]), answer["version"]
 
 

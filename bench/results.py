@@ -111,7 +111,7 @@ def large_model_tables() -> dict[str, str]:
 def _large_rounds_table(part: Any) -> str:
     """Return the table of rounds over slow lines, with the load under which they ran."""
     conditions = f"All processes shared {part['cores']} cores, whose load was {part['load']:.0f} at the end."
-    return f"{_results_as_markdown([part])}\n\n{conditions}"
+    return f"{_results_as_markdown([part])}\n\n{conditions} A load above the number of cores lengthens these times."
 
 
 def _traffic_tables(part: Any) -> str:
@@ -121,7 +121,7 @@ def _traffic_tables(part: Any) -> str:
     for up, down in zip(moved[::2], moved[1::2], strict=True):
         stores, role, _ = up["name"].partition(": ")[2].split(", ")
         lines.append(f"| {stores} | {role} | {up['value']:.1f} | {down['value']:.1f} |")
-    return "\n".join((*lines, "", _results_as_markdown([{"results": [waiting]}])))
+    return "\n".join((*lines, "", _large_rounds_table({**part, "results": [waiting]})))
 
 
 def block(name: str, text: str) -> str:

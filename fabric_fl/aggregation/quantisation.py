@@ -105,6 +105,12 @@ def advice_for(largest: float, smallest: float | None = None) -> str:
     )
 
 
+def flat_slices(tensors: Tensors) -> Iterator[tuple[int, Array]]:
+    """Yield the tensors' elements in flat order, in slices of `BLOCK` with their offsets; the last may be shorter."""
+    for block in _blocks(tensors):
+        yield block[0][1], np.concatenate([values for _, _, values in block])
+
+
 def _blocks(delta: Tensors) -> Iterator[list[tuple[str, int, Array]]]:
     """Treat the tensors as one flat array, and yield it in slices of `BLOCK` elements; the last may be shorter.
 

@@ -66,13 +66,16 @@ class NormBound:
         limit = self.limit(f)
         return {index: NORM_EXCEEDED for index, square in enumerate(products.squares()) if square > limit}
 
-    def shorten(self, q: Tensors, f: int) -> Tensors:
+    def shorten(self, q: Tensors, f: int, *, in_place: bool = False) -> Tensors:
         """Clip an update's L2 norm to the bound. Its author does this before publishing it."""
-        return clip_norm(q, self.limit(f))
+        return clip_norm(q, self.limit(f), in_place=in_place)
 
 
-def clip_norm(q: Tensors, limit: Fraction) -> Tensors:
-    """Clip the L2 norm: scale quantised values down so that their sum of squares is at most `limit`."""
+def clip_norm(q: Tensors, limit: Fraction, *, in_place: bool = False) -> Tensors:
+    """Clip the L2 norm: scale quantised values down so that their sum of squares is at most `limit`.
+
+    `in_place` saves a copy of a large update. It changes `q`, so it is only for values that the caller has just made.
+    """
     products = Products(1, pairs=False)
     for array in q.arrays():
         products.add(np.asarray(array, np.int32).reshape(1, -1))
@@ -81,7 +84,11 @@ def clip_norm(q: Tensors, limit: Fraction) -> Tensors:
         return q
     # Scale by slightly less than the exact factor and round towards zero, so that the limit is never exceeded.
     scale = math.sqrt(limit / square) * (1 - 2**-50)
-    return Tensors({name: np.trunc(np.multiply(array, scale)).astype(np.int32) for name, array in q.items()})
+    shortened = {name: array.view() if in_place else array.astype(np.int32) for name, array in q.items()}
+    for array in shortened.values():
+        array.flags.writeable = True
+        np.multiply(array, scale, out=array, dtype=np.float64, casting="unsafe")  # The cast rounds towards zero.
+    return Tensors(shortened)
 
 
 @dataclass(frozen=True)

@@ -383,7 +383,7 @@ def make_update(
     q = quantise(result.delta, f, bound)
     selection, limit = robust_rule(rule).selection, None
     if isinstance(selection, NormBound):
-        q, limit = selection.shorten(q, f), selection.limit(f)
+        q, limit = selection.shorten(q, f, in_place=True), selection.limit(f)
     return UpdateBlob(header, q) if bits == 32 else packed_update(header, q, bound, limit)
 
 

@@ -97,7 +97,7 @@ class NarrowUpdate:
         q, share = quantise(delta, weighting.f, weighting.bound), Fraction(weighting.num_examples, weighting.group)
         selection, limit = robust_rule(weighting.rule).selection, None
         if isinstance(selection, NormBound):
-            q, limit = selection.shorten(q, weighting.f), selection.limit(weighting.f) * share**2
+            q, limit = selection.shorten(q, weighting.f, in_place=True), selection.limit(weighting.f) * share**2
 
         def rounded(factor: float) -> NarrowUpdate:
             steps, round_at_random = np.empty(q.size, np.int16), random_rounding(header)

@@ -75,7 +75,7 @@ class UpdateWeighting:
         """
         rounding_error = isqrt(x.size) // 2 + 1  # each element of the mean is off by at most half a unit
         max_norm = max(Fraction(0), bound.norm * 2**self.f - rounding_error) * self.num_examples / 2**self.shift
-        return clip_norm(x, max_norm**2)
+        return clip_norm(x, max_norm**2, in_place=True)
 
 
 def _apply_mask(x: Tensors, mask: PairMask) -> Tensors:

@@ -38,7 +38,7 @@ class ArrayWeights(Weights):
             part.name: arrays[place] if place in arrays else as_array(part.value)
             for place, part in enumerate(self.parts)
         }
-        self.model, self.parts = None, [part._replace(value=None) for part in self.parts]  # This frees their memory.
+        self.hand_over()
         self._take(_map_leaves(self._template, lambda name, leaf: _array_like(leaf, values[name])))
 
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> None:
@@ -55,6 +55,13 @@ class ArrayWeights(Weights):
                 "sent.",
             )
         self._take(trained)
+
+    def hand_over(self) -> list[Any]:
+        """Return the arrays that updates contain, and keep no reference to them, so that their memory can be freed."""
+        trained, original = super().hand_over(), dict(leaves(self._template))
+        self.model = None
+        self.parts = [part._replace(value=original[part.name]) if part.is_sent else part for part in self.parts]
+        return trained
 
     def _take(self, model: Any) -> None:
         values = dict(leaves(model))

@@ -157,7 +157,7 @@ class FitTrainer(OwnCodeTrainer):
         if weights.optimizer_steps() not in (0, steps):
             self._idle_fit.note_step()
         self._local_arrays.save(task.round, weights.parts, self._account.changed_local)
-        return first, [part.value for part in weights.sent], count
+        return first, weights.hand_over(), count
 
     def _load(self, weights: Weights, model: ModelBlob) -> list[Array]:
         """Give the user's model the weights of a global model, and return these."""

@@ -59,6 +59,10 @@ class Weights(ABC):
         Their shapes are not checked.
         """
 
+    def hand_over(self) -> list[Any]:
+        """Return the tensors that updates contain. Load the model again before it is used."""
+        return [part.value for part in self.sent]
+
     def watch(self, part: Part) -> Callable[[Part], bool]:
         """Return a function that says whether `fit` has changed this array, which is not sent."""
         return watch_array(part)

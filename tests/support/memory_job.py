@@ -1,0 +1,37 @@
+"""One organisation's job with own code: `memory_job.py PROFILE TASK FORM`. It prints its peak memory in models."""
+
+import sys
+import tracemalloc
+
+import numpy as np
+
+import fabric_fl as fl
+
+ARRAYS, LENGTH = 16, 500_000
+
+
+def model():
+    return [np.zeros(LENGTH, np.float32) for _ in range(ARRAYS)]
+
+
+def fit(arrays, job=None):
+    for array in arrays:
+        array += np.random.default_rng().random(LENGTH, np.float32) / 100
+
+
+class Client:
+    def fit(self, parameters, config):
+        fit(parameters)
+        return parameters, 10, {}
+
+
+def main(profile, task, form):
+    options = {"client": Client()} if form == "client" else {"model": model(), "fit": fit, "examples": 10}
+    with fl.connect(profile) as me:
+        tracemalloc.start()
+        me.train(task, accept=True, **options)
+    print(tracemalloc.get_traced_memory()[1] / (4 * ARRAYS * LENGTH))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,7 +1,8 @@
 """A trainer's side of updates with 8 or 16 bits: round the quantised values at random to multiples of a power of two.
 
 A value is rounded up with the probability of its fraction, so the errors of many weights and rounds cancel. The result
-is an ordinary update with fewer significant bits: validators need not know how it was rounded.
+is an ordinary update with fewer significant bits: validators need not know how it was rounded. Running statistics are
+rounded towards zero instead, because a variance that fell by more than it should could become negative.
 
 References:
     Alistarh et al. 2017, QSGD: Communication-Efficient SGD via Gradient Quantization and Encoding.
@@ -9,9 +10,10 @@ References:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from fractions import Fraction
-from math import sqrt
+from itertools import accumulate
+from math import prod, sqrt
 from typing import TypeVar
 
 import numpy as np
@@ -65,11 +67,14 @@ def within_norm(rounded: Callable[[float], _T], values: Callable[[_T], Iterator[
         if square <= limit:
             break
         factor *= sqrt(limit / square) * (1 - margin)
+        del update  # This frees its memory for the next attempt.
         update = rounded(factor)
     return update
 
 
-def packed_update(header: UpdateHeader, q: Tensors, bound: int, limit: Fraction | None = None) -> UpdateBlob:
+def packed_update(
+    header: UpdateHeader, q: Tensors, bound: int, limit: Fraction | None = None, statistics: Collection[int] = ()
+) -> UpdateBlob:
     """Return an update with 8 bits for each weight, and a shift for each block of 64.
 
     Args:
@@ -77,8 +82,10 @@ def packed_update(header: UpdateHeader, q: Tensors, bound: int, limit: Fraction 
         q: The quantised update, int32, within ±bound.
         bound: The task's largest magnitude of a quantised value.
         limit: The largest sum of squares that the task's norm bound allows; None without one.
+        statistics: Positions of the tensors that are running statistics.
     """
-    stored = stored_layout(q.layout, header.bits)
+    stored, offsets = stored_layout(q.layout, header.bits), [0, *accumulate(map(prod, q.layout.shapes))]
+    spans = [(offsets[place], offsets[place + 1]) for place in statistics if place < len(q)]
 
     def rounded(factor: float) -> UpdateBlob:
         blocks, round_at_random = np.empty(stored.shapes[0], np.int8), random_rounding(header)
@@ -88,7 +95,11 @@ def packed_update(header: UpdateHeader, q: Tensors, bound: int, limit: Fraction 
             most = np.minimum(_LARGEST, bound >> shifts)
             rows = blocks[start // PACKED :][: len(x)]
             rows[:, :1] = shifts
-            rows[:, 1:] = np.clip(round_at_random(x * 0.5**shifts), -most, most)
+            x *= 0.5**shifts
+            for first, stop in spans:
+                inside = x.reshape(-1)[max(first - start, 0) : max(stop - start, 0)]
+                np.trunc(inside, out=inside)
+            rows[:, 1:] = np.clip(round_at_random(x), -most, most)
         return UpdateBlob(header, stored.split(blocks.reshape(-1)))
 
     return within_norm(rounded, _unpacked_slices, limit)

@@ -96,7 +96,7 @@ def advice_for(largest: float, smallest: float | None = None) -> str:
 
     It leaves room for changes that are 16 times as large, and resolves the smallest one in at least 16 steps.
     """
-    f = min(52, math.floor(math.log2(USUAL_BOUND / (16 * largest))))
+    f = min(52, math.floor(math.log2(USUAL_BOUND / 16) - math.log2(largest)))
     if f < 0 or (smallest is not None and smallest * 2.0**f < 16):
         return "No `quantisation` of a task fits that, so scale the features and the target to about 1."
     return (

@@ -276,8 +276,10 @@ class Remote:
         running = self.uploading.transfers()
         return tuple(upload for upload in running if self._queue.priority(upload.digest) <= Priority.MISSED)
 
-    def finish_uploads(self, stop: threading.Event | None = None) -> None:
-        """Upload all queued blobs; once `stop` is set, only those that another organisation lacks."""
+    def finish_uploads(self, stop: threading.Event | None = None, *, also: Sequence[str] = ()) -> None:
+        """Upload all queued blobs; once `stop` is set, only those that another organisation lacks, and `also`."""
+        for digest in also:
+            self._queue.hasten(digest, Priority.MISSED)
         while self._queue.step(Priority.MISSED if stop is not None and stop.is_set() else Priority.SPARE):
             pass
 

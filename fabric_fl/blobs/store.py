@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
@@ -176,14 +176,14 @@ class BlobStore:
             for meter, listener in zip(meters, before, strict=True):
                 meter.notify = listener
 
-    def finish_uploads(self, stop: threading.Event | None = None) -> None:
-        """Wait until all queued blobs are uploaded; once `stop` is set, only for those that others lack.
+    def finish_uploads(self, stop: threading.Event | None = None, *, also: Sequence[str] = ()) -> None:
+        """Wait until all queued blobs are uploaded; once `stop` is set, only for those that others lack, and `also`.
 
         Raises:
             StoreWaitError: The remote store does not accept writes at the moment.
         """
         if not isinstance(self._place, Directory):
-            self._place.finish_uploads(stop)
+            self._place.finish_uploads(stop, also=also)
 
     def has(self, digest: str) -> bool:
         """Return whether the store has a file under this digest. The content is verified only when it is read.

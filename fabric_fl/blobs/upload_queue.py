@@ -61,6 +61,12 @@ class UploadQueue:
             self._entries.setdefault(digest, _Entry(priority, begin))
             self._changed.notify_all()
 
+    def hasten(self, digest: str, priority: Priority) -> None:
+        """Give a blob at least this priority, if it is queued."""
+        with self._changed:
+            if digest in self._entries:
+                self._entries[digest].priority = min(priority, self._entries[digest].priority)
+
     def remove(self, digest: str) -> None:
         """Abandon a blob's upload, if there is one. No part of it is on its way when this returns."""
         with self._changed:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal, cast
 
 from fabric_fl._waivers import Accept
-from fabric_fl.aggregation import AggregationWorker
+from fabric_fl.aggregation import AggregationWorker, Tensors
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.dismissal import Dismissal
@@ -32,6 +32,7 @@ from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModel, CommittedModels
 from fabric_fl.reporting.withdrawal_text import who_left
+from fabric_fl.tasks.running_statistics import statistics_of
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import WITHDRAWN, Round, Task
 from hlf.gateway import GatewayError
@@ -239,6 +240,11 @@ class JobContext:
     def evaluating_in(self, round_: Round) -> TrainingTask:
         """Return the training settings for the trainer's `evaluate`, with the seed of this round."""
         return replace(self.training, evaluation_seed=self.seeds.evaluation(round_.j, round_.number))
+
+    def statistics_in(self, tensors: Tensors) -> list[int]:
+        """Return the positions of the running statistics among the tensors of an update."""
+        model = self.task.model
+        return list(self.task.server.statistics or statistics_of(model.kind, model.architecture, tensors.names))
 
     def outage_ended(self) -> float:
         """Return when the ledger's last outage ended, by `time.monotonic`."""

@@ -83,9 +83,11 @@ class Patience:
 
         Use it for a wait that the round can do without: silence ends it at once.
         """
-        if has_deadline(self._task) or self._timer.elapsed(*phase) >= longest_wait_s(self._task):
+        waited, seconds = self._timer.elapsed(*phase), 3 * signs_of_life.INTERVAL_S
+        if has_deadline(self._task) or waited >= longest_wait_s(self._task):
             return False
-        silent = [self._lookout.is_silent(msp_id, -math.inf, 3 * signs_of_life.INTERVAL_S) for msp_id in awaited]
+        since = time.monotonic() - waited - seconds  # Only a look during this wait can show silence.
+        silent = [self._lookout.is_silent(msp_id, since, seconds) for msp_id in awaited]
         return not all(silent)
 
     def note_transfer(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import math
+import threading
 from collections.abc import Mapping
 from functools import partial
 
@@ -75,7 +76,18 @@ class Job:
             if task.sending is not None and member.follow is not None:
                 # The roles write through it, so that it knows what the copy must have.
                 self._context.ledger = stack.enter_context(member.follow())
-            return self._run_main_loop()
+            try:
+                return self._run_main_loop()
+            except Exception:
+                self._publish_before_failing()
+                raise
+
+    def _publish_before_failing(self) -> None:
+        """Upload the newest model and state, because the other validators may fail for the same reason."""
+        stopped = threading.Event()
+        stopped.set()
+        with contextlib.suppress(FabricFLError):  # The next job uploads what is left.
+            self._publisher.finish(stopped)
 
     def _report_transfer(self, progress: str) -> None:
         """Notify the user of a long transfer's progress."""
@@ -180,8 +192,7 @@ class Job:
     def _publish_and_read_model(self, number: int) -> CommittedModel:
         """Put the locally computed models up to `number` into the blob store, and return model `number`."""
         self._publisher.publish(number)  # committed just before all jobs were stopped, it is in no store yet
-        self._publisher.sync()
-        self._member.store.finish_uploads(self._options.stop)
+        self._publisher.finish(self._options.stop)
         return self._member.model(self._context.task.id, number)
 
     def _leave(self, status: TaskStatus) -> CommittedModel:
@@ -190,8 +201,7 @@ class Job:
         with contextlib.suppress(FabricFLError):  # this job may have committed one since
             number = context.ledger.latest_model(context.task.id).j
             self._publisher.publish(number)
-            self._publisher.sync()
-            self._member.store.finish_uploads(self._options.stop)
+            self._publisher.finish(self._options.stop)
         while True:
             try:
                 model = CommittedModel(

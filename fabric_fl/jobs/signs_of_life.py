@@ -26,6 +26,10 @@ INTERVAL_S = 10.0
 """Seconds between two signs of a working job, and between two looks at them."""
 _FIRST_SIGN_S = 1.0
 """Seconds after its start at which a job shows that it gives signs. A job that ends sooner writes nothing."""
+_LONGEST_RETRY_S = 30.0
+"""The most seconds that a failed step counts for, so that work after it shows before the others stop waiting."""
+_AGAIN_S = 60.0
+"""Seconds between two looks for the first sign of an organisation that nobody waits for."""
 _ANSWER_S = 0.1
 """Seconds for which the job's loop waits for a look that may end a wait."""
 
@@ -60,6 +64,7 @@ class SignOfLife:
         self._note = store.note(self._name)
         self._interval_s, self._has_deadline = interval_s(task), has_deadline(task)
         self._step_since = math.inf
+        self._failed_after_s = 0.0  # how long the last step took, if it failed
         self._has_worked = True  # The first sign tells the others that this version gives signs.
         self._may_exist = not self._has_deadline  # An earlier run may have left the note.
         self._closed = threading.Event()
@@ -78,10 +83,18 @@ class SignOfLife:
 
     @contextmanager
     def step(self) -> Iterator[None]:
-        """Count the `with` block as work if it lasts."""
+        """Count the `with` block as work if it lasts, and lasts clearly longer than a step that has just failed.
+
+        A job that retries a store which it cannot reach is thus not taken for one at work.
+        """
         self._step_since = time.monotonic()
         try:
             yield
+        except Exception:
+            self._failed_after_s = min(time.monotonic() - self._step_since, _LONGEST_RETRY_S)
+            raise
+        else:
+            self._failed_after_s = 0.0
         finally:
             self._step_since = math.inf
 
@@ -109,7 +122,8 @@ class SignOfLife:
             is_transferring = any(
                 transfer.started_at < long_ago for transfer in (*self._store.downloads(), *self._store.uploads())
             )
-            if is_transferring or (not self._has_deadline and (has_worked or self._step_since < long_ago)):
+            is_in_long_step = self._step_since < long_ago - 1.5 * self._failed_after_s
+            if is_transferring or (not self._has_deadline and (has_worked or is_in_long_step)):
                 self._may_exist = True
                 self._note.write(secrets.token_hex(NOTE_BYTES // 2).encode())
 
@@ -164,10 +178,23 @@ class Lookout:
         self._task, self._store_of = task, store_of
         self._interval_s = interval_s(task)
         self._members: dict[str, WatchedMember] = {}
+        self._began_at = time.monotonic()
 
     def member(self, msp_id: str) -> WatchedMember:
         """Return what has been seen of an organisation so far."""
         return self._members.setdefault(msp_id, WatchedMember())
+
+    def look_for_first_signs(self) -> None:
+        """Find out in the background which organisations give signs, while their stores still answer.
+
+        One that is switched off together with its web server would otherwise be taken for an earlier version.
+        """
+        now = time.monotonic()
+        if has_deadline(self._task) or now - self._began_at < self._interval_s:
+            return
+        for msp_id in {*self._task.trainers, *self._task.validators}:
+            if (member := self.member(msp_id)).sign is None and now - member.asked_at >= _AGAIN_S:
+                member.look(self._note_of(msp_id))
 
     def is_silent(self, msp_id: str, since: float, seconds: float) -> bool:
         """Return whether an organisation has shown no sign for `seconds`, counted from the time `since` or later.

@@ -5,7 +5,7 @@ Names follow TensorFlow Federated: an update is initial minus final weights, its
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, fields, replace
 from decimal import Context, Decimal
@@ -371,10 +371,12 @@ def make_update(
     bound: int,
     rule: Mapping[str, str | int] = MappingProxyType({"rule": "none"}),
     bits: int = 32,
+    statistics: Collection[int] = (),
 ) -> UpdateBlob:
     """Quantise a training result, clip it to the task's norm bound if any, and return it as an update blob.
 
-    With `bits` 8, the values are rounded at random, and the norm bound holds after that.
+    With `bits` 8, the values are rounded at random, and the norm bound holds after that. The tensors at the positions
+    in `statistics` are then rounded towards zero.
 
     Raises:
         NotFiniteError: The update holds NaN or infinity.
@@ -384,7 +386,7 @@ def make_update(
     selection, limit = robust_rule(rule).selection, None
     if isinstance(selection, NormBound):
         q, limit = selection.shorten(q, f, in_place=True), selection.limit(f)
-    return UpdateBlob(header, q) if bits == 32 else packed_update(header, q, bound, limit)
+    return UpdateBlob(header, q) if bits == 32 else packed_update(header, q, bound, limit, statistics)
 
 
 def require_kind(task: TrainingTask, kind: str) -> None:

@@ -233,7 +233,11 @@ def _start_participant_steps(
             if organisation not in (me, *away) and (everybody or organisation in gone)
         )
         for theirs, who in _by_command(task, others).items():
-            yield Step(what, who, f"{name} " + str(type(wait)(wait.what, who)) + ".", theirs, name)
+            is_unsure = wait.what != "join" and not set(who) <= set(gone)
+            why = f"{name} {type(wait)(wait.what, who)}." + (
+                " If the job is running, it may still be at work." if is_unsure else ""
+            )
+            yield Step(what, who, why, theirs, name)
 
 
 def _by_command(task: Task, organisations: Iterable[str]) -> dict[str, tuple[str, ...]]:

@@ -1,9 +1,9 @@
-"""Name a model's running statistics in a new task's server step, so that validators give them the plain mean."""
+"""Find a model's running statistics, and name them in a new task's server step so that they get the plain mean."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fabric_fl.aggregation import decode_model
@@ -11,9 +11,18 @@ from fabric_fl.learning.registry import kind_of
 
 _UNNAMED = (
     "the model's arrays have no names, so running statistics, such as BatchNorm's, cannot be told apart from trained "
-    "weights, and this server step can make a variance negative. If the model has any, give their positions, as in "
+    "weights, and {} can make a variance negative. If the model has any, give their positions, as in "
     'weights_of(model, statistics=["2", "3"]), or create the task from the PyTorch module or Keras model'
 )
+
+
+def statistics_of(kind: str, architecture: str, names: Sequence[str]) -> list[int]:
+    """Return the positions of the running statistics among a model's tensors, which have these names."""
+    if kind_of(kind).own_code:
+        from fabric_fl.learning.own_code.architecture import Architecture
+
+        return list(Architecture.from_text(architecture).statistics)
+    return [place for place, name in enumerate(names) if name.endswith(("running_mean", "running_var"))]
 
 
 def with_statistics(spec: Mapping[str, Any], initial: bytes) -> tuple[Any, list[str]]:
@@ -22,17 +31,14 @@ def with_statistics(spec: Mapping[str, Any], initial: bytes) -> tuple[Any, list[
     A step that is the plain mean anyway stays as it is, and so does one that names its `statistics`.
     """
     server, model = spec["server"], spec["model"]
-    if not isinstance(server, dict) or "statistics" in server or _is_plain_mean(server):
+    if not isinstance(server, dict) or "statistics" in server or (_is_plain_mean(server) and "bits" not in spec):
         return server, []
-    names = [name.partition(":")[2] for name in decode_model(initial).tensors.names]
-    places = [place for place, name in enumerate(names) if name.endswith(("running_mean", "running_var"))]
-    if kind_of(model["kind"]).own_code:
-        from fabric_fl.learning.own_code.architecture import Architecture
-
-        places = list(Architecture.from_text(model["architecture"]).statistics)
-        if not places and len(names) > 1 and all(re.fullmatch(r"[0-9.]+", name) for name in names):
-            return server, [_UNNAMED]
-    return server | ({"statistics": places} if places else {}), []
+    names = decode_model(initial).tensors.names
+    if places := statistics_of(model["kind"], model["architecture"], names):
+        return server if _is_plain_mean(server) else server | {"statistics": places}, []
+    is_unnamed = len(names) > 1 and all(re.fullmatch(r"[0-9.:]+", name) for name in names)
+    cause = "rounding to fewer `bits`" if _is_plain_mean(server) else "this server step"
+    return server, [_UNNAMED.format(cause)] if is_unnamed and kind_of(model["kind"]).own_code else []
 
 
 def _is_plain_mean(server: Mapping[str, Any]) -> bool:

@@ -49,7 +49,7 @@ with fl.connect(profile) as me:
 
 @pytest.fixture(scope="module")
 def network():
-    seconds = patience_s(3)
+    seconds = patience_s(5)
     tasks = {
         "plain": {"rounds": 2, "budget": 600},
         "sealed": {"rounds": 1, "sending": "sealed"},

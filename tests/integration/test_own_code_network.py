@@ -274,3 +274,21 @@ def test_the_readme_and_the_manual_show_lines_of_the_examples():
     for page in ("README.md", "docs/own-code.md"):
         blocks = re.findall(r"^```python\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
         assert {line.strip() for block in blocks for line in block.splitlines()} - lines == set()
+
+
+@pytest.mark.parametrize("fields", [{"bits": 8}, {"bits": 16, "masking": {"groups": 1}}], ids=["8", "16"])
+def test_fewer_bits_make_no_variance_negative(network, fields):
+    model, task, lowest = [np.zeros(60), np.full(200, 0.003)], f"variance-{fields['bits']}", []
+
+    def fit(arrays, job):
+        lowest.append(arrays[1].min())
+        variance = arrays[1] * (0.9 if job.round == 1 else 0.01)
+        variance[::50] += 40  # These make the steps of the others coarser than their values.
+        return [arrays[0] + 1, variance]
+
+    described = fl.weights_of(model, statistics="1")
+    network["North"].create_task(task, described, rounds=3, scoring={"rule": "none"}, accept=True, **fields)
+    last = network.train(task, DATA, model=model, fit=fit, accept=True).model
+
+    assert min(*lowest, last[1].min()) >= 0
+    assert last[1][0] == pytest.approx(40.4, abs=0.6)

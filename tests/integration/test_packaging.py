@@ -276,7 +276,8 @@ def test_no_page_or_message_installs_the_project_by_name():
     """No package index has it, so pip would look for a stranger's package."""
     command = ["git", "grep", "-nE", r"pip install [\"']?fabric.fl(\[|[\"' ]|$)", "--", ":!tests"]
 
-    assert subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout == ""
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (1, "")
 
 
 @pytest.mark.parametrize("name", ["digits.py", "train.py"])

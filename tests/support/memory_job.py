@@ -16,7 +16,7 @@ def model():
 
 def fit(arrays, job=None):
     for array in arrays:
-        array += np.random.default_rng().random(LENGTH, np.float32) / 100
+        array[:] += np.random.default_rng().random(LENGTH, np.float32) / 100
 
 
 class Client:

@@ -6,7 +6,7 @@ A member uses at most its share of the range, so the sum never wraps around.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from math import ceil, prod, sqrt
@@ -87,9 +87,16 @@ class NarrowUpdate:
 
     @classmethod
     def of(
-        cls, header: UpdateHeader, weighting: UpdateWeighting, delta: Tensors, shifts: tuple[int, ...]
+        cls,
+        header: UpdateHeader,
+        weighting: UpdateWeighting,
+        delta: Tensors,
+        shifts: tuple[int, ...],
+        statistics: Collection[int] = (),
     ) -> NarrowUpdate:
         """Weight an update, round it at random, and limit it to the member's share of the range and of a norm bound.
+
+        The tensors at the positions in `statistics` are running statistics, and are rounded towards zero.
 
         Raises:
             NotFiniteError: A value is NaN or infinite.
@@ -102,14 +109,16 @@ class NarrowUpdate:
         def rounded(factor: float) -> NarrowUpdate:
             steps, round_at_random = np.empty(q.size, np.int16), random_rounding(header)
             start, clipped = 0, dict[str, int]()
-            for (name, array), shift in zip(q.items(), shifts, strict=True):
+            for place, ((name, array), shift) in enumerate(zip(q.items(), shifts, strict=True)):
                 most = int(min(NARROW_RANGE, weighting.bound >> shift) * share)
                 for part in _pieces(array):
                     x = np.multiply(part, factor * float(share) * 0.5**shift, dtype=np.float64)
                     # What exceeds the task's bound was reported by `quantise`.
                     if weighting.bound >> shift > NARROW_RANGE and (count := np.count_nonzero(np.abs(x) > most)):
                         clipped[name] = clipped.get(name, 0) + int(count)
-                    steps[start : start + x.size] = np.clip(round_at_random(x), -most, most)
+                    steps[start : start + x.size] = np.clip(
+                        round_at_random(np.trunc(x) if place in statistics else x), -most, most
+                    )
                     start += x.size
             return cls(header, shifts, q.layout.split(steps), clipped)
 

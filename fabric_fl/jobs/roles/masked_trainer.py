@@ -395,14 +395,14 @@ class MaskedRole:
         """Train, and return the update with 16 bits. Notify the user of what its range clipped."""
         shifts = shared_shifts(self._committed_changes(round_.j - 1), weighting.f, weighting.bound)
         trained = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
-        update = NarrowUpdate.of(header, weighting, trained.delta, shifts)
+        update = NarrowUpdate.of(header, weighting, trained.delta, shifts, self._context.statistics_in(trained.delta))
         if update.clipped:
             most = max(update.clipped, key=update.clipped.__getitem__).partition(":")[2]
             self._context.notify(
                 f"In round {round_.number} of {header.task}, 16 bits clipped {sum(update.clipped.values()):,} of the "
-                f"{trained.delta.size:,} values of your update, most of them in {most}: they are far larger than the "
-                "last committed change. The range adapts in each round. If this recurs, ask the task's creator for a "
-                "task without `bits`."
+                f"{trained.delta.size:,} values of your update, most of them in {most}: they exceed the range that "
+                "follows from the last committed change. The range adapts in each round. If this recurs, ask the "
+                "task's creator for a task without `bits`."
             )
         if self._scaffold is not None:
             unit = 2.0**-weighting.f * weighting.group / weighting.num_examples

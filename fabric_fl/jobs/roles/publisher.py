@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 
+from fabric_fl.aggregation import server_step
 from fabric_fl.aggregation.files import file_digest, open_blob
 from fabric_fl.blobs import Priority
 from fabric_fl.jobs.context import JobContext
@@ -27,6 +29,7 @@ class ModelPublisher:
         self._models = 0  # the number of committed models handled so far
         self._rounds = 0  # the round of the last of them
         self._unsynced: list[str] = []
+        self._newest: Model | None = None  # of the published models
 
     def note_written(self, number: int, *digests: str) -> None:
         """Record the digests of files that this process wrote to a round's folder, so they are not hashed again."""
@@ -49,14 +52,14 @@ class ModelPublisher:
         """Move a committed round's model and optimiser state from the journal to this organisation's blob store.
 
         Files whose digest differs from the committed one are discarded. A remote store uploads the others in the
-        background. Only a validator that did not compute the state needs it, so it usually goes last.
+        background. Usually only a validator that did not compute the state needs it, so it goes last.
         """
         context = self._context
         folder, written = context.journal.folder(record.round), self._written.get(record.round, ())
-        is_state_needed = not set(context.task.validators) <= set(record.attested_by)
+        self._newest = record if self._newest is None or record.j > self._newest.j else self._newest
         for name, digest, priority in (
             (MODEL, record.digest, Priority.NEEDED),
-            (STATE, record.state, Priority.MISSED if is_state_needed else Priority.SPARE),
+            (STATE, record.state, self._priority_of_state(record)),
         ):
             path = folder / name
             if digest is None or not path.exists():
@@ -76,6 +79,21 @@ class ModelPublisher:
         """
         self._context.store.sync(self._unsynced)
         self._unsynced.clear()
+
+    def finish(self, stop: threading.Event | None) -> None:
+        """Wait for all uploads; once `stop` is set, only for the newest state and for what others lack."""
+        self.sync()
+        newest = None if self._newest is None else self._newest.state
+        self._context.store.finish_uploads(stop, also=[newest] if newest else [])
+
+    def _priority_of_state(self, record: Model) -> Priority:
+        """Return how soon another organisation may need a committed state."""
+        task = self._context.task
+        # With 16 bits and an adaptive step, each trainer takes the scale of its next update from the state.
+        is_scale = task.bits == 16 and "v" in server_step(task.server.to_json()).slots
+        if is_scale and not set(task.trainers) <= set(record.attested_by):
+            return Priority.NEEDED
+        return Priority.SPARE if set(task.validators) <= set(record.attested_by) else Priority.MISSED
 
     def _committed_model(self, number: int) -> Model | None:
         """Return the model that a round committed; None if the round was aborted."""

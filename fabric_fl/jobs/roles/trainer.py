@@ -358,6 +358,7 @@ class TrainerRole:
             bound=quantisation.bound,
             rule=self._context.task.aggregation.to_json(),
             bits=self._context.task.bits_for(round_.j),
+            statistics=self._context.statistics_in(result.delta) if self._context.task.bits else (),
         )
         if self._scaffold is not None:
             sent = quantised_values(update, result.delta.layout)

@@ -118,6 +118,7 @@ class ValidatorRole:
         self._fetcher = UpdateFetcher(context.reader, worker)
         self._scorer = Scorer(context, worker)
         self._openings = openings
+        self._lookout = lookout
         self._patience = Patience(context.task, context.store, lookout, context.outage_ended)
         self._looked = time.monotonic()  # the last check of whether awaited organisations are active
         self._round = 0
@@ -149,6 +150,7 @@ class ValidatorRole:
             self._round = round_.number
             self._patience.reset()
             self._patience.elapsed(round_.number)  # starts the round's clock
+            self._lookout.look_for_first_signs()
             self._unfetched = frozenset()
             self._quorum_since.clear()
         if round_.final or me not in round_.validators:
@@ -487,7 +489,8 @@ class ValidatorRole:
         task, round_ = status.task, status.round
         if not (task.budget and task.scoring.checking_percent) or self._patience.elapsed(round_.number) < _LONG_ROUND_S:
             return False
-        return self._patience.is_at_work(_unattested(status), round_.number, round_.attempt, "checkers")
+        late = set(round_.selected) - set(status.submitted)  # The round has waited for them already.
+        return self._patience.is_at_work(_unattested(status) - late, round_.number, round_.attempt, "checkers")
 
     def _rank(self, organisations: list[str], number: int) -> int:
         """Return this organisation's position, from 0, in the order in which validators try to commit round `number`.

@@ -4,6 +4,7 @@ import math
 import secrets
 import threading
 import time
+from contextlib import suppress
 from types import SimpleNamespace
 
 import pytest
@@ -22,7 +23,9 @@ OTHER, STEP_S = "Org2MSP", 10
 
 
 def task(patience_s=DEFAULT, size=0):
-    return SimpleNamespace(id="t", patience_s=patience_s, k=3, model=SimpleNamespace(size=size))
+    return SimpleNamespace(
+        id="t", patience_s=patience_s, k=3, model=SimpleNamespace(size=size), trainers=[OTHER], validators=[]
+    )
 
 
 class Scene:
@@ -34,7 +37,8 @@ class Scene:
         look = WatchedMember.look
         monkeypatch.setattr(WatchedMember, "look", lambda member, note, _wait_s=0: look(member, note, 60))
         self.own, self.other = BlobStore(folder / "own"), BlobStore(folder / "other")
-        self.patience = Patience(task, self.own, Lookout(task, {OTHER: self.other}.get), lambda: -math.inf)
+        self.lookout = Lookout(task, {OTHER: self.other}.get)
+        self.patience = Patience(task, self.own, self.lookout, lambda: -math.inf)
 
     def sign(self):
         self.other.note(note_name("t", OTHER)).write(secrets.token_bytes(32))
@@ -173,3 +177,40 @@ def test_a_job_shows_signs_while_it_works_and_under_a_deadline_only_while_it_tra
     has_no_deadline = patience_s == DEFAULT
     assert (introduced, idle, working, uploading) == (has_no_deadline, False, has_no_deadline, True)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_member_whose_store_goes_down_with_it_is_known_to_give_signs(scene):
+    waits = scene()
+    waits.sign()
+    waits.now += STEP_S
+    waits.lookout.look_for_first_signs()
+    waits.other.note(note_name("t", OTHER)).delete()
+    waits.now += STEP_S
+
+    assert waits.wait() == 180
+
+
+def test_a_commit_waits_for_the_answer_of_a_validators_slow_store(scene, monkeypatch):
+    waits = scene()
+    monkeypatch.setattr(WatchedMember, "look", lambda member, note, _wait_s=0: None)
+
+    assert waits.patience.is_at_work([OTHER], 1)
+
+
+def test_a_job_that_only_retries_a_store_shows_no_further_signs(tmp_path, monkeypatch):
+    monkeypatch.setattr(signs_of_life, "INTERVAL_S", 0.03)
+    store, clock = BlobStore(tmp_path), SimpleNamespace(now=0.0)
+    monkeypatch.setattr(signs_of_life, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    note, sign = store.note(note_name("t", OTHER)), SignOfLife(task(), OTHER, store)
+    with suppress(OSError), sign.step():
+        clock.now += 10
+        raise OSError
+
+    with sign, sign.step():
+        clock.now += 10
+        wait_for(note.read)
+        first = note.read()
+        time.sleep(0.3)
+        assert note.read() == first
+        clock.now += 10  # This step has got further than the last.
+        wait_for(lambda: note.read() != first)

@@ -14,6 +14,7 @@ from waiting import wait_for
 
 import fabric_fl as fl
 from fabric_fl.blobs import BlobStore
+from fabric_fl.blobs.upload_queue import UploadQueue
 from fabric_fl.jobs import patience, signs_of_life
 from fabric_fl.jobs.roles import validator
 from fabric_fl.tasks.taskfields import NO_DEADLINE
@@ -26,7 +27,7 @@ KINDS = {"plain": {}, "sealed": {"sending": "sealed"}, "masked": {"masking": {"g
 def test_a_transfer_that_outlasts_the_deadline_costs_no_update(tmp_path, worker, monkeypatch, kind, method):
     s3.prepare(monkeypatch)
     monkeypatch.setattr(patience, "_SLOWEST_BYTES_PER_S", 1)  # for which this tiny model is large
-    seconds, delayed = patience_s(1) + 1, []
+    seconds, delayed = patience_s(1) + 2, []
     with s3.serving(s3.application(), "bucket") as server:
         consortium = Consortium(tmp_path, worker=worker)
         bucket = lambda: BlobStore("s3://bucket/slow", endpoint_url=server.url, key="key", secret="secret")  # noqa: E731
@@ -88,3 +89,24 @@ def test_organisations_that_take_turns_in_one_process_are_all_in_the_model(tmp_p
 
     assert result.model[0] == pytest.approx([3.0])
     assert result.left_out == {}
+
+
+def test_a_job_that_fails_first_uploads_the_newest_model_and_state(tmp_path, worker, monkeypatch):
+    s3.prepare(monkeypatch)
+    monkeypatch.setattr(UploadQueue, "start", lambda queue: lambda: None)  # Nothing is uploaded in the background.
+
+    def fail(step, _task, _round):
+        if step == "published" and consortium.ledgers[SLOW].head(TASK).j:
+            raise ZeroDivisionError
+
+    with s3.serving(s3.application(), "bucket") as server:
+        consortium = Consortium(tmp_path, worker=worker)
+        bucket = lambda: BlobStore("s3://bucket/own", endpoint_url=server.url, key="key", secret="secret")  # noqa: E731
+        alone = {"trainers": [SLOW], "validators": [SLOW], "q": 1, "k": 1, "min_updates": 1}
+        consortium.create_task(**alone, rounds=2, budget=0, scoring={"rule": "none"})
+        with pytest.raises(ZeroDivisionError):
+            consortium.participant(SLOW, store=bucket(), on_step=fail).run(TASK)
+
+        model = consortium.ledgers[SLOW].model(TASK, 1)
+        assert [bucket().has(digest) for digest in (model.digest, model.state)] == [True, True]
+        server.empty()

@@ -18,7 +18,6 @@ import numpy.typing as npt
 from numpy.typing import ArrayLike
 
 from fabric_fl.aggregation import ModelBlob, NormBound, Tensors, UpdateBlob, UpdateHeader, quantise, robust_rule
-from fabric_fl.aggregation.narrowing import packed_update
 from fabric_fl.learning.delta import tensors_of
 from fabric_fl.learning.errors import ModelError
 from fl_chaincode.canonical import MAX_INTEGER, H
@@ -386,7 +385,11 @@ def make_update(
     selection, limit = robust_rule(rule).selection, None
     if isinstance(selection, NormBound):
         q, limit = selection.shorten(q, f, in_place=True), selection.limit(f)
-    return UpdateBlob(header, q) if bits == 32 else packed_update(header, q, bound, limit, statistics)
+    if bits == 32:
+        return UpdateBlob(header, q)
+    from fabric_fl.aggregation.narrowing import packed_update
+
+    return packed_update(header, q, bound, limit, statistics)
 
 
 def require_kind(task: TrainingTask, kind: str) -> None:

@@ -9,8 +9,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.aggregation.millionths import ERROR_METRICS
-from fabric_fl.aggregation.quantisation import USUAL_BOUND, USUAL_F
-from fabric_fl.aggregation.sizes import round_bytes
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
 from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
@@ -165,7 +163,7 @@ FIELDS: Mapping[str, TaskField] = {
         "your own Keras or PyTorch model, every other kind, and tasks with `policy` or `privacy`",
     ),
     "quantisation": TaskField(
-        "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": USUAL_F, "bound": USUAL_BOUND}
+        "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": 24, "bound": 1 << 30}
     ),
     "bits": TaskField(
         "the bits that an update has for each weight: 8 without `masking` or 16 with it, to save traffic and disk",
@@ -299,6 +297,8 @@ def _default_horizon_rounds(spec: Mapping[str, Any]) -> int:
 
     That is all rounds if they need under 1 GB, and otherwise as many as fit 10 GB, from 2 to 20.
     """
+    from fabric_fl.aggregation.sizes import round_bytes  # It loads numpy, which commands about the ledger do without.
+
     rounds, size, usual = spec["rounds"], _nested_setting(spec, "model", "size"), int(FIELDS["horizon_rounds"].default)
     if not all(isinstance(number, int) and number > 0 for number in (rounds, size, spec["k"])):
         return usual

@@ -59,9 +59,15 @@ class UpdateWeighting:
         Raises:
             NotFiniteError: A value is NaN or infinite.
         """
-        if isinstance(robust_rule(self.rule).selection, NormBound):  # norm clipping needs all of x before masking
-            return _apply_mask(self.weigh(delta), mask)
-        return self._weight_and_quantise(delta, mask.apply_to_blocks)
+        selection = robust_rule(self.rule).selection
+        if not isinstance(selection, NormBound):
+            return self._weight_and_quantise(delta, mask.apply_to_blocks)
+        # Norm clipping needs all of x before masking. Both change x's one flat array in place, which saves a copy.
+        flat: list[quantisation.Int32] = []
+        x = self._clip_norm(self._weight_and_quantise(delta, lambda values, _: flat.append(values)), selection)
+        for values in flat[:1]:
+            mask.apply(values)
+        return x
 
     def _weight_and_quantise(self, delta: Tensors, finish: Finish | None = None) -> Tensors:
         """Return an update clipped, multiplied by this member's number of examples, and quantised to int32."""

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Protocol
 
 from fabric_fl._waivers import CLIPPED_UPDATE, NOISY_MODEL, how_to_waive, waived
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
-from fabric_fl.aggregation.narrowing import quantised_values
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import UpdateEntry, new_nonce
@@ -21,7 +20,6 @@ from fabric_fl.learning import DataError, ModelError, TrainResult, make_update
 from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 from fabric_fl.learning.personalisation import inherit_own_layers, tasks_with_own_layers
 from fabric_fl.learning.privacy.noise_trial import BaselineComparison, compare_with_baseline, run_noise_trial
-from fabric_fl.learning.quantisation_check import require_representable
 from fabric_fl.learning.registry import import_object, kind_of
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import (
@@ -361,6 +359,8 @@ class TrainerRole:
             statistics=self._context.statistics_in(result.delta) if self._context.task.bits else (),
         )
         if self._scaffold is not None:
+            from fabric_fl.aggregation.narrowing import quantised_values
+
             sent = quantised_values(update, result.delta.layout)
             self._scaffold.remember(round_.j, result, sent, 2.0**-quantisation.f)
         return update
@@ -411,6 +411,8 @@ class TrainerRole:
             require_change(context.trainer, training, result)
         organisation = getattr(context.trainer, "own_code_of", None)
         if organisation and CLIPPED_UPDATE not in waived(context.options.accept):
+            from fabric_fl.learning.quantisation_check import require_representable
+
             require_representable(context.task, j, model, result.delta, f"`fit` of {organisation}", self._holdout_loss)
         context.done("trained", number)
         return result

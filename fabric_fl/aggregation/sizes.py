@@ -1,19 +1,23 @@
-"""Estimate the bytes of a task's updates and rounds from the size of its model's file, before any of them exists."""
+"""Estimate the bytes of a task's updates and rounds from the size of its model's file, before any of them exists.
+
+Commands about the ledger import this module and do without numpy, so whatever loads that is imported on use.
+"""
 
 from __future__ import annotations
-
-from fabric_fl.aggregation.codec import PACKED
-from fabric_fl.aggregation.server_optimizers import STEPS
 
 
 def update_bytes(model_size: int, bits: int | None) -> int:
     """Return about how many bytes an update has, given those of the model and the task's `bits`."""
     if bits == 8:
+        from fabric_fl.aggregation.codec import PACKED
+
         return model_size * (PACKED + 1) // (4 * PACKED)
     return model_size // 2 if bits == 16 else model_size
 
 
 def round_bytes(model_size: int, bits: int | None, updates: int, step: str) -> int:
     """Return about how many bytes a round leaves in a validator's store: updates, model and the server step's state."""
+    from fabric_fl.aggregation.server_optimizers import STEPS
+
     slots = len(STEPS[step].slots) if step in STEPS else 1  # The contract rejects an unknown step.
     return updates * update_bytes(model_size, bits) + (1 + 2 * slots) * model_size

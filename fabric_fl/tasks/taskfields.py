@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.aggregation.millionths import ERROR_METRICS
+from fabric_fl.aggregation.sizes import round_bytes
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
 from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
@@ -297,8 +298,6 @@ def _default_horizon_rounds(spec: Mapping[str, Any]) -> int:
 
     That is all rounds if they need under 1 GB, and otherwise as many as fit 10 GB, from 2 to 20.
     """
-    from fabric_fl.aggregation.sizes import round_bytes  # It loads numpy, which commands about the ledger do without.
-
     rounds, size, usual = spec["rounds"], _nested_setting(spec, "model", "size"), int(FIELDS["horizon_rounds"].default)
     if not all(isinstance(number, int) and number > 0 for number in (rounds, size, spec["k"])):
         return usual

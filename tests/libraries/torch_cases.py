@@ -273,18 +273,19 @@ def test_training_a_head_leaves_a_frozen_normalisation_as_it_is():
     assert trainer.evaluate(task, description.initial)["loss"] == before
 
 
-def unfreezing(net, job):
-    """Train the way that many scripts do: everything, whatever was frozen."""
-    for parameter in net.parameters():
-        parameter.requires_grad_(True)
-    net.train()
-    by_hand(net, (X[:64], Y[:64]), np.arange(64).reshape(4, 16), job.learning_rate)
+def in_training_mode(net, job):
+    """Train the way that many scripts do: with all layers in training mode, also the frozen ones."""
+    optimizer = torch.optim.SGD(net.train().parameters(), job.learning_rate)
+    for rows in np.arange(64).reshape(4, 16):
+        optimizer.zero_grad()
+        torch.nn.functional.cross_entropy(net(torch.as_tensor(X[rows])), torch.as_tensor(Y[rows]).long()).backward()
+        optimizer.step()
 
 
 def test_a_custom_fit_trains_the_tasks_layers_and_leaves_the_callers_module_unchanged():
     description = described(trained=("4.*",))
     mine = network()
-    trainer = TorchTrainer((X[:64], Y[:64]), holdout=(X[64:99], Y[64:99]), model=mine, fit=unfreezing)
+    trainer = TorchTrainer((X[:64], Y[:64]), holdout=(X[64:99], Y[64:99]), model=mine, fit=in_training_mode)
     task = task_of(description, optimizer="lbfgs")  # the loop's own matter
     before = {name: value.clone() for name, value in mine.state_dict().items()}
     trainer.check(task, description.initial)
@@ -591,4 +592,4 @@ def test_dp_sgd_rejects_running_statistics_other_optimizers_and_a_custom_fit():
             task_of(head, optimizer="adam", privacy=spec()), head.initial
         )
     TorchTrainer((X[:64], Y[:64]), model=network()).check(task_of(head, privacy=spec()), head.initial)
-    assert not TorchTrainer((X[:64], Y[:64]), model=network(), fit=unfreezing).adds_noise
+    assert not TorchTrainer((X[:64], Y[:64]), model=network(), fit=in_training_mode).adds_noise

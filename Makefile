@@ -112,9 +112,10 @@ $(STAMP): pyproject.toml chaincode/pyproject.toml device/pyproject.toml uv.lock
 	@VIRTUAL_ENV=$(abspath $(VENV)) UV_PROJECT_ENVIRONMENT=$(abspath $(VENV)) $(BIN)/uv sync --python $(BIN)/python $$(test -t 2 || echo --quiet) --frozen --all-packages --all-extras --no-extra opacus --no-extra torch --compile-bytecode
 	@touch $@
 
+# It names make itself, because `make --dry-run` executes a line that has the variable MAKE.
 $(LIBRARIES)/.synced: $(STAMP) tests/libraries/pyproject.toml tests/libraries/uv.lock
 	@test -e $@ || echo "Installing PyTorch, Keras 3, Opacus and Flower into $(LIBRARIES): 7 GB, a few minutes the first time." >&2
-	@python=$$($(MAKE) --no-print-directory --silent python PYTHON=python3.13 2>/dev/null || echo $(abspath $(BIN))/python) && \
+	@python=$$(make --no-print-directory --silent python PYTHON=python3.13 2>/dev/null || echo $(abspath $(BIN))/python) && \
 	  VIRTUAL_ENV=$(abspath $(LIBRARIES)) UV_PROJECT_ENVIRONMENT=$(abspath $(LIBRARIES)) $(BIN)/uv sync --project tests/libraries --python "$$python" $$(test -t 2 || echo --quiet) --frozen
 	@touch $@
 

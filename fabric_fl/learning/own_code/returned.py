@@ -38,14 +38,15 @@ class IgnoredWeightsCheck:
         if self._has_warned or not isinstance(returned, dict | list | tuple) or not own:
             return
         largest = max(map(_shape, own), key=prod)
-        found = [
+        candidates = [
             array
             for _, leaf in leaves(returned)
             for array in (_weights_in(leaf) if isinstance(leaf, model_class) else [leaf])
             if largest and _shape(array) == largest
         ]
         alike = [array for array in own if _shape(array) == largest]
-        if found and not any(np.array_equal(as_array(one), as_array(other)) for one in found for other in alike):
+        is_own = any(np.array_equal(as_array(given), as_array(array)) for given in candidates for array in alike)
+        if candidates and not is_own:
             self._has_warned = True
             logger.warning(
                 "`fit` has returned weights inside a %s, where they are ignored: the model that it was given is sent. "

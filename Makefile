@@ -15,7 +15,7 @@ KEEP_BYTECODE := env -u PYTHONDONTWRITEBYTECODE
 # Further options of pytest. CI passes --only-accepted-skips.
 TEST_OPTIONS ?=
 PYTEST := $(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file $(TEST_OPTIONS)
-# The libraries warn of their own affairs, so warnings are no errors in their tests.
+# Warnings do not fail these tests, because the libraries issue many that we cannot correct.
 LIBRARY_TESTS := $(KEEP_BYTECODE) TFF_PYTHON=$(abspath $(BIN))/python $(LIBRARIES)/bin/python -m pytest tests/libraries -o 'python_files=*_cases.py' -W default
 
 .DEFAULT_GOAL := help
@@ -112,7 +112,7 @@ $(STAMP): pyproject.toml chaincode/pyproject.toml device/pyproject.toml uv.lock
 	@VIRTUAL_ENV=$(abspath $(VENV)) UV_PROJECT_ENVIRONMENT=$(abspath $(VENV)) $(BIN)/uv sync --python $(BIN)/python $$(test -t 2 || echo --quiet) --frozen --all-packages --all-extras --no-extra opacus --no-extra torch --compile-bytecode
 	@touch $@
 
-# It names make itself, because `make --dry-run` executes a line that has the variable MAKE.
+# The recipe calls `make`, not $(MAKE), because even `make --dry-run` executes a line that contains $(MAKE).
 $(LIBRARIES)/.synced: $(STAMP) tests/libraries/pyproject.toml tests/libraries/uv.lock
 	@test -e $@ || echo "Installing PyTorch, Keras 3, Opacus and Flower into $(LIBRARIES): 7 GB, a few minutes the first time." >&2
 	@python=$$(make --no-print-directory --silent python PYTHON=python3.13 2>/dev/null || echo $(abspath $(BIN))/python) && \

@@ -151,8 +151,8 @@ class CommittedModels:
     def _fetch_blob_with_retry(self, digest: str, size: int, authors: Sequence[str]) -> BlobFile:
         """Fetch a committed blob, and retry for a while if no store has it yet.
 
-        Organisations that did not compute the blob spread over the stores of its authors, whose lines would otherwise
-        carry it once for every reader. They give their store a moment, or the first to publish would get them all.
+        Each organisation that did not compute the blob prefers a different author's store, which spreads the traffic.
+        It waits briefly for that store, because otherwise all would download from the author that publishes first.
         """
         task, began = self._task, time.monotonic()
         authors = self._reader.spread(authors, {*task.trainers, *task.validators} - set(authors))

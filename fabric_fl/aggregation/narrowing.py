@@ -12,8 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 from fractions import Fraction
-from itertools import accumulate
-from math import prod, sqrt
+from math import sqrt
 from typing import TypeVar
 
 import numpy as np
@@ -84,7 +83,7 @@ def packed_update(
         limit: The largest sum of squares that the task's norm bound allows; None without one.
         statistics: Positions of the tensors that are running statistics.
     """
-    stored, offsets = stored_layout(q.layout, header.bits), [0, *accumulate(map(prod, q.layout.shapes))]
+    stored, offsets = stored_layout(q.layout, header.bits), q.layout.offsets
     spans = [(offsets[place], offsets[place + 1]) for place in statistics if place < len(q)]
 
     def rounded(factor: float) -> UpdateBlob:

@@ -22,7 +22,6 @@ import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
-from itertools import accumulate
 from types import MappingProxyType
 from typing import Any, ClassVar, Protocol
 
@@ -201,7 +200,7 @@ class ModelStep:
     def __init__(self, spec: Mapping[str, Any], layout: Layout) -> None:
         self._step = server_step(spec)
         places = sorted(place for place in spec.get("statistics", ()) if place < len(layout.shapes))
-        offsets = [0, *accumulate(map(math.prod, layout.shapes))] if places else []
+        offsets = layout.offsets
         self._starts, self._stops = [offsets[place] for place in places], [offsets[place + 1] for place in places]
 
     def apply(self, start: int, state: State, d: Float64) -> State:

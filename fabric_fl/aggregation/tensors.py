@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import accumulate
 from math import prod
 
 import numpy as np
@@ -63,6 +64,11 @@ class Layout:
     def size(self) -> int:
         """Number of elements of all tensors together."""
         return sum(prod(shape) for shape in self.shapes)
+
+    @cached_property
+    def offsets(self) -> tuple[int, ...]:
+        """The position of each tensor's first element in flat order, followed by `size`."""
+        return (0, *accumulate(map(prod, self.shapes)))
 
     def split(self, flat: Array) -> Tensors:
         """Cut a flat array into tensors with this layout's names and shapes, without copying."""

@@ -25,6 +25,7 @@ from fabric_fl.aggregation.masking.weighting import UpdateWeighting
 from fabric_fl.aggregation.narrowing import random_rounding, within_norm
 from fabric_fl.aggregation.quantisation import BLOCK, Float64, Int32, quantise
 from fabric_fl.aggregation.robust import NormBound, robust_rule
+from fabric_fl.aggregation.server_optimizers import server_step
 from fabric_fl.aggregation.tensors import Layout, Tensors
 
 HEADROOM = 16
@@ -32,6 +33,11 @@ HEADROOM = 16
 
 _NEGLIGIBLE = 2.0**-100
 """Smaller changes count as none, so a member whose process flushes subnormal numbers to zero gets the same shifts."""
+
+
+def needs_state(server: Mapping[str, Any]) -> bool:
+    """Return whether members need the committed state to find their scale, because the server step is adaptive."""
+    return "v" in server_step(server).slots
 
 
 def last_changes(

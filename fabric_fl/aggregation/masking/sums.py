@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import prod
 
 import numpy as np
 import numpy.typing as npt
@@ -77,7 +76,7 @@ class NarrowGroup:
         self._shifts = np.clip(shifts[0], 0, MAX_NARROW_SHIFT).astype(np.int32)
         self._is_agreed = all(np.array_equal(own, self._shifts) for own in shifts)
         self._most = np.minimum(NARROW_RANGE, bound >> self._shifts)
-        self._edges = np.cumsum([0, *map(prod, layout.shapes)])
+        self._edges = np.array(layout.offsets)
 
     def mean(self, rows: Int32, update: Int32, start: int = 0) -> bool:
         """Write the group's mean update into `update`, and return whether it is valid, as `Group.mean` does."""

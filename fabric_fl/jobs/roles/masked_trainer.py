@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
-from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked, server_step
+from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.self_test import require_reference_masks
@@ -413,10 +413,10 @@ class MaskedRole:
 
     def _committed_changes(self, j: int) -> list[float]:
         """Return how much each tensor changed before model `j`, from files that all members have alike."""
-        from fabric_fl.aggregation.masking.narrow import last_changes
+        from fabric_fl.aggregation.masking.narrow import last_changes, needs_state
 
         models, server = self._context.models, self._context.task.server.to_json()
-        state = models.files(j).state if "v" in server_step(server).slots else None
+        state = models.files(j).state if needs_state(server) else None
         return last_changes(models.weights(j - 1), models.weights(j), state, models.layout(j), server)
 
     def _pair_mask(self, masking: MaskingEntry, number: int, opened: str) -> PairMask:

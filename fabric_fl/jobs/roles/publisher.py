@@ -5,7 +5,6 @@ from __future__ import annotations
 import threading
 from pathlib import Path
 
-from fabric_fl.aggregation import server_step
 from fabric_fl.aggregation.files import file_digest, open_blob
 from fabric_fl.blobs import Priority
 from fabric_fl.jobs.context import JobContext
@@ -89,10 +88,11 @@ class ModelPublisher:
     def _priority_of_state(self, record: Model) -> Priority:
         """Return how soon another organisation may need a committed state."""
         task = self._context.task
-        # With 16 bits and an adaptive step, each trainer takes the scale of its next update from the state.
-        is_scale = task.bits == 16 and "v" in server_step(task.server.to_json()).slots
-        if is_scale and not set(task.trainers) <= set(record.attested_by):
-            return Priority.NEEDED
+        if task.bits == 16 and not set(task.trainers) <= set(record.attested_by):
+            from fabric_fl.aggregation.masking.narrow import needs_state
+
+            if needs_state(task.server.to_json()):
+                return Priority.NEEDED
         return Priority.SPARE if set(task.validators) <= set(record.attested_by) else Priority.MISSED
 
     def _committed_model(self, number: int) -> Model | None:

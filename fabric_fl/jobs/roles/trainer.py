@@ -104,7 +104,7 @@ class TrainerRole:
             return True
         if self._masked.join_again(status):
             return True
-        sends = status.due("updates:Publish") or status.due("updates:Submit")
+        sends = status.is_update_due
         if sends and (self._awaits_sponsor(status) or not self._is_update_ready(round_)):
             return False
         if sends and round_.groups is not None:

@@ -543,7 +543,7 @@ class ValidatorRole:
 def stage_of(status: TaskStatus, msp_id: str) -> tuple[bool, bool]:
     """Return whether the round has enough updates for a model, and whether it has this organisation's.
 
-    A wait for other trainers starts again with each of them, so that the time that all need to train is not counted.
+    The wait for other trainers restarts when either becomes true, so the time that all need to train is not counted.
     """
     round_ = status.round
     return len(round_.usable(status.submitted)) >= round_.min_updates, msp_id in status.submitted

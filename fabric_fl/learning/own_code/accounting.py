@@ -122,7 +122,7 @@ class Account:
 
 def unlike_error(part: Part) -> ModelError:
     """Return the error for a constant integer array or vocabulary that differs from the creator's."""
-    name = part.name.removesuffix(":0")
+    name = part.plain_name
     choices = (
         f'The creator can also give its own to all, with `weights_of(model, send=["{name}"])`, or let each '
         f'organisation keep one, with `local=["{name}"]`.'
@@ -139,7 +139,7 @@ def unlike_error(part: Part) -> ModelError:
 
 def names_of(parts: Sequence[Part]) -> str:
     """Return the name of the first array for a message, with the number of the others."""
-    return parts[0].name.removesuffix(":0") + (f" and {len(parts) - 1} more" if parts[1:] else "")
+    return parts[0].plain_name + (f" and {len(parts) - 1} more" if parts[1:] else "")
 
 
 def _copy_of_counts(part: Part) -> Array | None:
@@ -186,7 +186,7 @@ def _lost_change_error(caller: str, lost: Sequence[Part]) -> TrainerError:
 
 def _patterns_for(parts: Sequence[Part]) -> list[str]:
     """Return the arrays' names or, if there are many, patterns for the outermost layers that contain them."""
-    names = [part.name.removesuffix(":0") for part in parts if part.role is not Role.VOCABULARY]
+    names = [part.plain_name for part in parts if part.role is not Role.VOCABULARY]
     if len(names) <= 4:
         return names
     layers = (name.replace("/", ".").partition(".")[0] for name in names)

@@ -37,6 +37,11 @@ class Part(NamedTuple):
     role: Role
 
     @property
+    def plain_name(self) -> str:
+        """The name as patterns and messages have it: without the `:0` that Keras 2 appends."""
+        return self.name.removesuffix(":0")
+
+    @property
     def shape(self) -> tuple[int, ...]:
         """The shape of this array of the model; () for a plain number."""
         return tuple(int(length) for length in getattr(self.value, "shape", ()))
@@ -78,8 +83,8 @@ def matching(parts: Sequence[Part], pattern: str) -> list[int]:
         for place, part in enumerate(parts)
         if part.role not in (Role.METRIC, Role.VOCABULARY)
         and (
-            pattern in (f"#{place}", name := part.name.removesuffix(":0"))
-            or (fnmatchcase(name, pattern) and not part.is_scalar_counter)
+            pattern in (f"#{place}", part.plain_name)
+            or (fnmatchcase(part.plain_name, pattern) and not part.is_scalar_counter)
         )
     ]
 
@@ -99,7 +104,7 @@ def require_patterns(parts: Sequence[Part], chosen: Mapping[str, Sequence[str]])
     for choice, patterns in chosen.items():
         for pattern in patterns:
             if not (selected := matching(parts, pattern)):
-                names = [part.name.removesuffix(":0") for part in parts]
+                names = [part.plain_name for part in parts]
                 shown = names if len(names) <= 8 else [*names[:4], "…", *names[-4:]]
                 raise ModelError(
                     f"`{choice}` names {pattern!r}, and the model has no such array",

@@ -258,14 +258,13 @@ class Members:
         """
         questions = self.questions(decided=True)
         about = [each for each in questions if each.motion and who in (each.subject, each.name, each.motion.request_id)]
-        if any(each.subject == who for each in about):
-            about = [each for each in about if each.subject == who]
-        else:
-            for question in self.unanswered():
-                if question.subject == who:
-                    return question
+        by_msp_id = [each for each in about if each.subject == who]
+        unanswered = [] if by_msp_id else self.unanswered()
+        for question in unanswered:
+            if question.subject == who:
+                return question
         if not about:
-            for question in self.unanswered():
+            for question in unanswered:
                 if who in (question.motion_id, question.name):
                     return question
             for motion, reason in self._unreadable_motions():
@@ -275,7 +274,7 @@ class Members:
                 f"nobody has proposed to admit or to dismiss {who}",
                 remedy="`fabric-fl consortium motions` lists what was proposed.",
             )
-        return min(about, key=lambda each: each.motion is not None and each.motion.carried)
+        return min(by_msp_id or about, key=lambda each: each.motion is not None and each.motion.carried)
 
     def agree(self, question: MembershipProposal, *, inside: bool = False) -> Motion:
         """Vote to admit or dismiss an organisation. On Fabric, also sign the matching channel configuration update.

@@ -234,9 +234,8 @@ def _start_participant_steps(
         )
         for theirs, who in _by_command(task, others).items():
             is_unsure = wait.what != "join" and not set(who) <= set(gone)
-            why = f"{name} {type(wait)(wait.what, who)}." + (
-                " If the job is running, it may still be at work." if is_unsure else ""
-            )
+            end = ". If the job is running, it may still be at work." if is_unsure else "."
+            why = f"{name} " + str(type(wait)(wait.what, who)) + end
             yield Step(what, who, why, theirs, name)
 
 

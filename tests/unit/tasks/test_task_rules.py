@@ -44,7 +44,7 @@ def test_task_with_a_malicious_trainer_commits_models_that_replay_identically(
     tmp_path: Path, aggregation: dict[str, Any], server: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # A liar's program does not keep to the norm bound; the honest ones are within it without any help.
-    monkeypatch.setattr("fabric_fl.aggregation.robust.NormBound.shorten", lambda self, q, f: q)
+    monkeypatch.setattr("fabric_fl.aggregation.robust.NormBound.shorten", lambda self, q, f, **_: q)
     monkeypatch.setattr("organisations.trainer", lambda index: Reversing() if index == 2 else trainer(index))
     consortium = Consortium(tmp_path)
     least = 2 if aggregation["rule"] == "norm-bound" else 3

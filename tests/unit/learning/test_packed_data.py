@@ -216,7 +216,8 @@ from pathlib import Path
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
 folder = Path(sys.argv[1])
 np.ones((256, 256)) @ np.ones((256, 256))  # OpenBLAS waits for ever for memory of its own
-most = (folder / "x.npy").stat().st_size // 4
+libraries = 1024 * int(Path("/proc/self/status").read_text().partition("VmData:")[2].split()[0])
+most = libraries + (folder / "x.npy").stat().st_size // 10
 resource.setrlimit(resource.RLIMIT_DATA, (most, most))
 try:
     np.load(folder / "x.npy")
@@ -228,7 +229,7 @@ print(NumpyTrainer(folder).train(task, described.initial, 1).num_examples)
 """
 
 
-def test_a_process_trains_on_four_times_its_memory(tmp_path):
+def test_a_process_trains_on_ten_times_its_free_memory(tmp_path):
     rows, part = 3 << 17, np.random.default_rng(4).random((1 << 14, 128))
     with (
         ArrayWriter(tmp_path / "x.npy", part.dtype, (128,)) as x,

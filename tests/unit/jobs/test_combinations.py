@@ -6,22 +6,28 @@ that it checks, and then adopts, how a member has rounded its update at random.
 
 import random
 import threading
+import time
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from contextlib import ExitStack
 from itertools import combinations
 
 import grpc
 import independent_round
 import numpy as np
 import pytest
+from processor import patience_s
 from soaking import times
 from training_oracle import TENSORS, Federation, gradient
 from waiting import wait_for
 
+from bench.lines import Line, relay
+from bench.store_server import serving
 from fabric_fl import FabricFLError, Participant
 from fabric_fl.aggregation import encode
 from fabric_fl.aggregation.masking.narrow import NarrowUpdate
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.jobs import patience, signs_of_life
 from fabric_fl.learning import describe_mlp, make_update
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
@@ -30,7 +36,7 @@ from hlf.gateway.errors import CommitStatusError, EvaluateError
 
 pytestmark = pytest.mark.soak
 
-SWITCHES = ("masks", "sampling", "decay", "own", "unequal", "clipping", "absence", "restart", "outage")
+SWITCHES = ("masks", "sampling", "decay", "own", "unequal", "clipping", "absence", "restart", "outage", "slow", "line")
 OPTIONS = {
     "algorithm": (None, "fedprox", "scaffold"),
     "server": ("fedavg", "fedavgm", "fedadagrad", "fedadam", "fedyogi"),
@@ -145,7 +151,9 @@ class Trial:
         self.ledger = self._chain.client(self.members[0])
         self._fatal = draw.choice(("trained", "journaled", "submitted", "aggregated", "attested", "committed"))
         self.trained = []
-        self.mishaps = {name for name in ("absence", "restart", "outage") if case[name]}
+        self.mishaps = {name for name in ("absence", "restart", "outage", "slow") if case[name]}
+        self.slow = None
+        self.line, self.others = Line(down=50_000, breaks_after=5_000), self.stores
         self._lock = threading.Lock()
 
     def create(self):
@@ -189,7 +197,7 @@ class Trial:
             FLLedger(self._connections[member], self._chain.events, patience=0, signed=signed),
             private=self._folder / member / "private",
             store=self.stores[member],
-            others=self.stores,
+            others=self.others,
             worker=self._worker,
             on_step=lambda step, _, number: self._after(member, step, number),
             on_wait=lambda _: None,
@@ -198,7 +206,11 @@ class Trial:
     def run(self):
         """Return each member's result."""
         stop = threading.Event()
-        with ThreadPoolExecutor(len(self.members)) as pool:
+        with ExitStack() as stack, ThreadPoolExecutor(len(self.members)) as pool:
+            if self.case["line"]:
+                port = stack.enter_context(relay(stack.enter_context(serving(self._folder)).server_port, self.line))
+                self.others = {member: BlobStore(f"http://127.0.0.1:{port}/{member}/store") for member in self.members}
+                stack.callback(setattr, self, "others", self.stores)
             jobs = [pool.submit(self._job, member, stop) for member in self.members]
             wait(jobs, 240, FIRST_EXCEPTION)
             stop.set()
@@ -215,6 +227,9 @@ class Trial:
     def _after(self, member, step, number):
         if step == "trained":
             self.trained.append((member, number))
+        if number == 1 and step == "trained" and self._happens("slow"):
+            self.slow = member
+            time.sleep(1.5 * patience.SILENCE_S)
         if number >= 2 and step == "journaled" and member in self.members[3:] and self._happens("absence"):
             self._close_without_one(number)
         elif number >= 2 and step == self._fatal and self._happens("restart"):
@@ -268,6 +283,9 @@ def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(
     case, tmp_path, worker, monkeypatch, rounded
 ):
     monkeypatch.setattr("fabric_fl.jobs.retry._LOOK_S", 0)
+    if case["slow"]:  # A member trains for longer than a silent one is waited for.
+        monkeypatch.setattr(patience, "SILENCE_S", patience_s(3))
+        monkeypatch.setattr(signs_of_life, "INTERVAL_S", patience.SILENCE_S / 18)
     trial = Trial(case, tmp_path, worker)
     task, ledger = trial.create(), trial.ledger
     assert options_of(task).items() <= case.items()  # The oracle would follow a task that has lost an option.
@@ -276,6 +294,8 @@ def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(
 
     assert {result.number for result in results} == {ROUNDS}
     assert not trial.mishaps
+    assert trial.slow in (None, *ledger.round(TASK, 1).set)
+    assert bool(trial.line.down.breaks) == case["line"]
     oracle = Federation(task.to_json(), NETWORK.initial.tensors.flat(), trial.data)
     rounds = {round_.number: round_ for round_ in ledger.rounds(TASK)}
     with trial.participant(trial.members[0]) as me:

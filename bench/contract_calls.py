@@ -128,6 +128,7 @@ def call_each_function(call: Call, number: int, people: Sequence[str]) -> None:
     task, base = f"t{number}", H("initial")
     call(one, "participants:Register", {"name": f"name {number}"})
     call(one, "participants:Update", {"name": f"again {number}"})
+    call(one, "stores:Publish", {"url": f"https://store-{number}.example"})
     call(three, "participants:Suspend")
     call(three, "participants:Reinstate")
     motion = {"request_id": f"m{number}", "kind": "suspend", "subject": three}

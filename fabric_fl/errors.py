@@ -67,6 +67,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   ├── ExchangeError                a file that another organisation shared is not valid
     │   ├── InvitationError              an invitation or a request to join cannot be used
     │   ├── NetworkChangedError          another network exists there
+    │   ├── UpgradeError                 the installed contract cannot replace the one that runs
     │   ├── NoNetworkError               no network exists there
     │   ├── NotReadyError                it does not get ready in time
     │   ├── OthersAwaitedError           other organisations' files have not been imported yet

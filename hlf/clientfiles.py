@@ -83,12 +83,12 @@ class Authority:
 
 @dataclass(frozen=True)
 class Member:
-    """A channel member's name, MSP ID, peers and CA, to be written into a connection profile."""
+    """A channel member's name, MSP ID, peers and CA (None if it has no server), for a connection profile."""
 
     name: str
     msp_id: str
     peers: tuple[Server, ...]
-    authority: Authority
+    authority: Authority | None = None
 
 
 def write_participant_file(
@@ -99,6 +99,7 @@ def write_participant_file(
     stores: Mapping[str, str],
     store: str = "blobs",
     spent: str = "",
+    keep: str = "horizon",
 ) -> None:
     """Write participant.json, the file beside an organisation's connection profile that holds fabric-fl's settings.
 
@@ -114,6 +115,7 @@ def write_participant_file(
         store: Location of this organisation's blob store.
         spent: Path of the file that records how much of the differential privacy budget has been spent. With "", the
             default file in the user's state folder is used.
+        keep: "horizon" to delete old blobs, or "all".
     """
     record = {
         "schema": 1,
@@ -123,7 +125,7 @@ def write_participant_file(
         "private": "private",
         "store": store,
         "stores": dict(stores),
-        "keep": "horizon",
+        "keep": keep,
         "least": DEFAULT_MIN_COUNT,
         **({"spent": spent} if spent else {}),
     }
@@ -210,11 +212,11 @@ def connection_profile(
             each.name: {
                 "mspid": each.msp_id,
                 "peers": [peer.name for peer in each.peers],
-                "certificateAuthorities": [each.authority.name],
+                "certificateAuthorities": [each.authority.name] if each.authority else [],
             }
             for each in members
         },
         "orderers": {each.name: each.to_json() for each in orderers},
         "peers": {name: peer.to_json() for name, peer in peers.items()},
-        "certificateAuthorities": {each.authority.name: each.authority.to_json() for each in members},
+        "certificateAuthorities": {each.authority.name: each.authority.to_json() for each in members if each.authority},
     }

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import product
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, TypeVar
@@ -307,6 +308,11 @@ class ConnectionProfile:
             )
         return participant
 
+    def identity_files(self) -> list[tuple[Path, Path]]:
+        """Return each pair of a certificate file and a key file in the client's MSP folder, for TLS libraries."""
+        place = self._msp_folder("msp")
+        return list(product(sorted(place.glob("signcerts/*")), sorted(place.glob("keystore/*"))))
+
     def _no_entry_error(self, group: str, otherwise: str) -> ProfileError:
         """Return the error to raise when the connection profile has no usable peer or CA for the client's organisation.
 
@@ -320,13 +326,14 @@ class ConnectionProfile:
                 return error
         return ProfileError(f"{self.file}: {otherwise}")
 
-    def _read_identity(self, folder: str) -> SigningIdentity:
-        """Load a signing identity from an MSP folder beside the profile, or else from cryptogen's `users` folder."""
+    def _msp_folder(self, folder: str) -> Path:
+        """Return an MSP folder beside the profile, or else its counterpart in cryptogen's `users` folder."""
         place = self.folder / folder
-        if not (place / "signcerts").is_dir():
-            place = next(iter(sorted(self.folder.glob(_USERS[folder]))), place)
+        return place if (place / "signcerts").is_dir() else next(iter(sorted(self.folder.glob(_USERS[folder]))), place)
+
+    def _read_identity(self, folder: str) -> SigningIdentity:
         try:
-            return SigningIdentity.from_msp_dir(place, self.msp_id)
+            return SigningIdentity.from_msp_dir(self._msp_folder(folder), self.msp_id)
         except (InvalidIdentity, OSError) as error:
             remedy = (
                 "Enrol the identity again, get the folder from the operator of the organisation's peer, or pass "

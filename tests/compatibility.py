@@ -26,8 +26,8 @@ sys.path.insert(0, str(ROOT / "tests" / "support"))
 from fabric_programs import MISSING  # noqa: E402 -- after its directory is known
 
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program  # noqa: E402
-from fabric_fl.network.fabric.package import rules_digest  # noqa: E402
 from fabric_fl.network.fabric.tools import Tools  # noqa: E402
+from fl_chaincode.release import rules_digest  # noqa: E402
 
 RECORD = ROOT / "docs" / "compatibility.json"
 README = ROOT / "README.md"

@@ -6,11 +6,13 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 
+from fl_chaincode import release
 from fl_chaincode.args import MSP_ID
 from fl_chaincode.server import FLChaincode
 from hlf.chaincode import ConfigError, ServerConfig, serve
 
 CONSORTIUM = "FL_CONSORTIUM"
+_STARTED_BY_UP = "FABRIC_FL_NETWORK_HOME"
 HELP = """\
 Serve the chaincode fl to an organisation's peers, until SIGTERM.
 
@@ -43,6 +45,27 @@ def read_consortium(environ: Mapping[str, str]) -> tuple[str, ...]:
     return tuple(names)
 
 
+def check_rules(package_id: str, environ: Mapping[str, str]) -> None:
+    """Check that these rules are the ones that the package ID names, if it names any.
+
+    Raises:
+        ConfigError: The members have approved other rules under this ID.
+    """
+    label = package_id.partition(":")[0]
+    named, installed = label.rpartition("_")[2], release.version_of(release.rules_digest())
+    # Up to 0.3.0, `network up` gave every contract the version 1.0, and ran whichever rules were installed.
+    if named == "1.0" and _STARTED_BY_UP in environ:
+        raise ConfigError(
+            f"{label} was approved for the rules of an earlier release, and {release.RELEASE} is installed now; "
+            "`fabric-fl network upgrade` approves the new rules"
+        )
+    if release.VERSION.fullmatch(named) and named != installed:
+        raise ConfigError(
+            f"CHAINCODE_ID names the rules {named}, but these are {installed}; run the approved release, or upgrade "
+            "the contract first"
+        )
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the chaincode server, which answers the calls of Fabric peers, until the process is asked to stop.
 
@@ -55,7 +78,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.parse_args(arguments)
     logging.basicConfig(level=logging.INFO, stream=sys.stderr, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     try:
-        serve(FLChaincode(read_consortium(os.environ)), ServerConfig.from_env(os.environ))
+        contract, config = FLChaincode(read_consortium(os.environ)), ServerConfig.from_env(os.environ)
+        check_rules(config.chaincode_id, os.environ)
+        serve(contract, config)
     except ConfigError as error:
         print(f"fl-chaincode: {error}", file=sys.stderr)  # noqa: T201 - for the operator, not for the log
         return 1

@@ -1,4 +1,4 @@
-"""The ledger records of governance: consortium, motions, participants, data declarations and privacy budgets."""
+"""The ledger records of governance: consortium, motions, participants, stores, declarations and privacy budgets."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -46,12 +46,13 @@ class Motion(Record):
 
     `subject` is an organisation, or for ``cancel`` a task. A motion to admit an organisation to the channel, or to
     dismiss it, may have two more fields. `attachment` holds details such as the organisation's request to join.
-    `signatures` holds the administrators' signatures on the channel configuration update, by MSP ID.
+    `signatures` holds the administrators' signatures on the channel configuration update, by MSP ID. A motion to admit
+    a guest also has `operator`, the member whose peer the guest uses.
     """
 
     PREFIX = "motion"
     KEY = ("request_id",)
-    ABSENT = ("against", "attachment", "signatures")
+    ABSENT = ("against", "attachment", "signatures", "operator")
 
     request_id: str
     kind: str
@@ -61,6 +62,7 @@ class Motion(Record):
     against: tuple[str, ...] | None = None
     attachment: str | None = None
     signatures: Mapping[str, str] | None = None
+    operator: str | None = None
 
 
 @dataclass(frozen=True)
@@ -82,6 +84,21 @@ class Participant(Record):
     status: str  # active | suspended | withdrawn
     suspended_by: str | None = None  # organisation | consortium, while it is suspended
     contact: str | None = None
+
+
+@dataclass(frozen=True)
+class StoreAddress(Record):
+    """``store/<msp>``: the address of an organisation's blob store: ``{"msp_id","url","former":[url]}``.
+
+    `former` has its earlier addresses, oldest first. A reader whose settings name one of them uses `url` instead.
+    """
+
+    PREFIX = "store"
+    KEY = ("msp_id",)
+
+    msp_id: str
+    url: str
+    former: tuple[str, ...]
 
 
 @dataclass(frozen=True)

@@ -31,6 +31,7 @@ from fl_chaincode.member_records import (
     Declared,
     Motion,
     Participant,
+    StoreAddress,
 )
 from fl_chaincode.specification import (
     MASKING,
@@ -141,6 +142,7 @@ __all__ = [
     "Spending",
     "Standing",
     "StopSpec",
+    "StoreAddress",
     "Supply",
     "Task",
     "TrainingSpec",

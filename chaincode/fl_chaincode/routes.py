@@ -7,7 +7,7 @@ from typing import Any
 from fl_chaincode import args, describe, queries
 from fl_chaincode.economy import allowances, market, offers, orders, prices, tokens
 from fl_chaincode.function_spec import Decoder, Query, Write
-from fl_chaincode.governance import consortium, declarations, motions, participants, privacy_budgets
+from fl_chaincode.governance import consortium, declarations, motions, participants, privacy_budgets, stores
 from fl_chaincode.incentives import scores, settlement
 from fl_chaincode.records import KINDS
 from fl_chaincode.state import Reader
@@ -59,6 +59,8 @@ FUNCTIONS: Mapping[str, Query | Write] = MappingProxyType(
         "participants:Withdraw": Write(participants.withdraw, {}, role="admin"),
         "participants:Read": Query(participants.read, {"participant": args.msp_id}),
         "participants:List": Query(participants.list_all, {}),
+        "stores:Publish": Write(stores.publish, {"address": stores.address_change}, role="admin"),
+        "stores:List": Query(stores.list_all, {}),
         "declarations:Submit": Write(
             declarations.submit, {"declaration": declarations.declaration_claim}, role="admin", active=True
         ),

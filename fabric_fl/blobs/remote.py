@@ -1,13 +1,10 @@
-"""A remote blob store accessed through fsspec: HTTP, SFTP, or any other protocol with an installed driver."""
+"""A remote blob store accessed through fsspec: SFTP, or any other protocol with an installed driver."""
 
 from __future__ import annotations
 
-import asyncio
-import base64
 import errno
 import hashlib
 import http
-import ipaddress
 import secrets
 import threading
 import time
@@ -16,7 +13,6 @@ from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, TypeVar
-from urllib.parse import unquote_to_bytes, urlsplit, urlunsplit
 
 import fsspec
 
@@ -40,7 +36,7 @@ from fabric_fl.blobs.progress import Meter, Progress
 from fabric_fl.blobs.upload_queue import Priority, Steps, UploadQueue
 from hlf.osutil import http_client
 
-_TIMEOUT_S = 10.0
+TIMEOUT_S = 10.0
 """Timeout in seconds for a metadata request, and for the next bytes of a download."""
 _MIN_BYTES_PER_S = 100_000
 """The slowest acceptable transfer rate. A slower store would delay the round for all organisations."""
@@ -64,7 +60,7 @@ class Remote:
         options: Arguments for the fsspec driver.
     """
 
-    open_timeout_s = _TIMEOUT_S
+    open_timeout_s = TIMEOUT_S
     """Timeout in seconds for opening the driver."""
     ca_variable = "SSL_CERT_FILE"
     """The environment variable from which the driver reads trusted CA certificates."""
@@ -100,10 +96,7 @@ class Remote:
 
     def _open(self) -> tuple[Any, str]:
         """Return the fsspec file system for the store's URL, and the path of the store within it."""
-        url, web = (
-            _http_url_and_options(self._url) if self._url.startswith(("http://", "https://")) else (self._url, {})
-        )
-        opened: tuple[Any, str] = fsspec.core.url_to_fs(url, **{**web, **self._options})
+        opened: tuple[Any, str] = fsspec.core.url_to_fs(self._url, **self._options)
         return opened
 
     @property
@@ -400,7 +393,7 @@ class Remote:
         try:
             filesystem, root = self._place
             return http_client.call_with_timeout(
-                self.retry_s + (_TIMEOUT_S if seconds is None else seconds),
+                self.retry_s + (TIMEOUT_S if seconds is None else seconds),
                 lambda: call(filesystem, f"{root}/{digest}"),
             )
         except BlobStoreError:
@@ -468,44 +461,4 @@ def _failure_reason(error: BaseException) -> str:
 
 def transfer_timeout(size: int) -> float:
     """Return the timeout in seconds for transferring `size` bytes."""
-    return 2 * _TIMEOUT_S + size / _MIN_BYTES_PER_S
-
-
-async def _check_redirect(_session: Any, _context: Any, redirect: Any) -> None:
-    """Raise `ValueError` if a blob web server redirects to another server that is not a public HTTPS address.
-
-    Another member runs the server, and must not be able to direct requests into this organisation's private network.
-    """
-    source, headers = redirect.url, redirect.response.headers
-    target = source.join(type(source)(headers.get("Location") or headers.get("URI") or ""))
-    is_upgrade = (target.scheme, target.port) == ("https", 443)
-    if target.host == source.host and (target.port == source.port or is_upgrade):
-        return
-    if target.scheme == "https":
-        with suppress(OSError, UnicodeError):
-            addresses = await asyncio.get_running_loop().getaddrinfo(target.host, target.port)
-            if all(ipaddress.ip_address(address[0]).is_global for *_, address in addresses):
-                return
-    redirect.response.close()
-    raise ValueError(f"it redirects to {target.scheme}://{target.host}:{target.port}, which is no public https address")
-
-
-def _http_url_and_options(url: str) -> tuple[str, dict[str, Any]]:
-    """Return a web server's URL without a password, which the driver would log, and the driver's options.
-
-    The options carry the credentials, the proxy, the redirect check, and timeouts that end abandoned connections.
-    """
-    import aiohttp
-
-    parts = urlsplit(url)
-    credentials, at, host = parts.netloc.rpartition("@")
-    limits = aiohttp.ClientTimeout(total=None, sock_connect=_TIMEOUT_S, sock_read=_TIMEOUT_S)
-    redirects = aiohttp.TraceConfig()
-    redirects.on_request_redirect.append(_check_redirect)
-    client = {"timeout": limits, "trace_configs": [redirects]}
-    proxy = next(iter(http_client.proxies(url).values()), None)
-    options: dict[str, Any] = {"client_kwargs": client, **({"proxy": proxy} if proxy else {})}
-    if at:
-        encoded = base64.b64encode(unquote_to_bytes(credentials)).decode()
-        options["headers"] = {"Authorization": f"Basic {encoded}"}
-    return urlunsplit(parts._replace(netloc=host)), options
+    return 2 * TIMEOUT_S + size / _MIN_BYTES_PER_S

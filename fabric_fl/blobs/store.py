@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from fabric_fl._store_urls import GUEST_URL
 from fabric_fl.aggregation.codec import digest as digest_of
 from fabric_fl.aggregation.files import Fingerprint, file_digest, open_blob
 from fabric_fl.blobs.downloads import Downloads
@@ -22,12 +23,14 @@ from fabric_fl.blobs.progress import Progress
 from fabric_fl.blobs.upload_queue import Priority
 
 if TYPE_CHECKING:
+    import ssl
+
     from fabric_fl.blobs.remote import Remote
 
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 _LOCAL = re.compile(r"(?:file|local)://(.*)", re.DOTALL)
 
-_SERVER_OPTIONS = ("endpoint_url", "account_name")
+SERVER_OPTIONS = ("endpoint_url", "account_name")
 """Driver options that distinguish buckets with the same name on different servers."""
 
 
@@ -50,11 +53,18 @@ class BlobStore:
             this object.
         scratch: Alternative to `cache`: a directory in which each local copy is kept only while the object that `path`
             returned for it is referenced.
+        tls: For an `https://` URL, returns the TLS context with this organisation's certificate and the roots to trust.
         options: Further arguments for the fsspec driver, such as credentials.
     """
 
     def __init__(
-        self, url: str | Path, *, cache: Path | None = None, scratch: Path | None = None, **options: Any
+        self,
+        url: str | Path,
+        *,
+        cache: Path | None = None,
+        scratch: Path | None = None,
+        tls: Callable[[], ssl.SSLContext] | None = None,
+        **options: Any,
     ) -> None:
         local = _LOCAL.fullmatch(str(url))
         if local or "://" not in str(url):
@@ -65,14 +75,18 @@ class BlobStore:
         else:
             from fabric_fl.blobs.object_stores import Bucket  # with fsspec, which a directory does not need
             from fabric_fl.blobs.remote import Remote
-            from fabric_fl.blobs.web_server import WebServer
 
             self._location = str(url).partition("://")[2].rpartition("@")[2].rstrip("/")
-            self._server = next((str(options[name]) for name in _SERVER_OPTIONS if name in options), "")
-            is_web = str(url).startswith(("http://", "https://"))
-            kind = WebServer if is_web else Remote if driver_of(str(url)) is None else Bucket
-            self._place = remote = kind(str(url), cache, scratch, options)
-            self._downloads = remote.downloads
+            self._server = next((str(options[name]) for name in SERVER_OPTIONS if name in options), "")
+            if str(url).startswith(("http://", "https://")):
+                from fabric_fl.blobs.operator_store import OperatorStore
+                from fabric_fl.blobs.web_server import WebServer
+
+                web = OperatorStore if GUEST_URL.fullmatch(str(url)) else WebServer
+                self._place = web(str(url), cache, scratch, options, tls)
+            else:
+                self._place = (Remote if driver_of(str(url)) is None else Bucket)(str(url), cache, scratch, options)
+            self._downloads = self._place.downloads
 
     def __repr__(self) -> str:
         return f"BlobStore({str(self._place)!r})"

@@ -2,17 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
+import base64
 import http
+import ipaddress
+import os
+import ssl
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
+from urllib.parse import unquote_to_bytes, urlsplit, urlunsplit
 
+import aiohttp
+import fsspec
 from fsspec.asyn import sync
 
+from fabric_fl.blobs import remote
 from fabric_fl.blobs.errors import BlobCorruptError
 from fabric_fl.blobs.local import CHUNK
 from fabric_fl.blobs.remote import Remote
+from hlf.osutil import http_client
+from hlf.osutil.tunnel import forget_routes, proxy_for
 
 _GATHER_S = 0.2
 """Seconds after which received bytes are passed on, even if they are fewer than a chunk."""
@@ -22,7 +34,42 @@ class WebServer(Remote):
     """A folder of blobs at an HTTP or HTTPS address.
 
     It bypasses fsspec's files, which fetch some bytes twice, and report none until a block of 5 MiB is complete.
+
+    Args:
+        url, cache, scratch, options: As for `Remote`.
+        tls: Returns the TLS context for an HTTPS address; None for the usual one.
     """
+
+    open_timeout_s = 30.0  # Opening may try the proxy, and ask the peer for the members' roots.
+
+    def __init__(
+        self,
+        url: str,
+        cache: Path | None,
+        scratch: Path | None,
+        options: dict[str, Any],
+        tls: Callable[[], ssl.SSLContext] | None = None,
+    ) -> None:
+        super().__init__(url, cache, scratch, options)
+        self._tls = tls if url.startswith("https://") else None
+
+    def _open(self) -> tuple[Any, str]:
+        """Return the fsspec file system for the server, and the store's URL without a password."""
+        url, options = _http_url_and_options(self._url)
+        if self._tls is not None:
+            options["ssl"] = self._tls()
+        opened: tuple[Any, str] = fsspec.core.url_to_fs(
+            url, **{"skip_instance_cache": True, **options, **self._options}
+        )
+        return opened
+
+    def _back_off(self, error: BaseException) -> None:
+        """After a failed connection, also read the roots and the certificate again, and choose the route anew."""
+        super()._back_off(error)
+        failures = (aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, ssl.SSLError)
+        if self._tls is not None and any(isinstance(cause, failures) for cause in http_client.causes(error)):
+            self.__dict__.pop("_place", None)
+            forget_routes()
 
     def _stream(self, digest: str, size: int, start: int, deadline: float) -> Iterator[bytes]:
         """Yield a blob's bytes from `start` as they arrive. If the server ignores the range, skip those before it."""
@@ -73,3 +120,44 @@ async def _gather(response: Any) -> bytes:
         if not pieces:  # Otherwise the next read raises the error again, and these bytes are saved first.
             raise
     return b"".join(pieces)
+
+
+async def _check_redirect(_session: Any, _context: Any, redirect: Any) -> None:
+    """Raise `ValueError` if a blob web server redirects to another server that is not a public HTTPS address.
+
+    Another member runs the server, and must not be able to direct requests into this organisation's private network.
+    """
+    source, headers = redirect.url, redirect.response.headers
+    target = source.join(type(source)(headers.get("Location") or headers.get("URI") or ""))
+    is_upgrade = (target.scheme, target.port) == ("https", 443)
+    if target.host == source.host and (target.port == source.port or is_upgrade):
+        return
+    if target.scheme == "https":
+        with suppress(OSError, UnicodeError):
+            addresses = await asyncio.get_running_loop().getaddrinfo(target.host, target.port)
+            if all(ipaddress.ip_address(address[0]).is_global for *_, address in addresses):
+                return
+    redirect.response.close()
+    raise ValueError(f"it redirects to {target.scheme}://{target.host}:{target.port}, which is no public https address")
+
+
+def _http_url_and_options(url: str) -> tuple[str, dict[str, Any]]:
+    """Return a web server's URL without a password, which the driver would log, and the driver's options.
+
+    The options carry the credentials, the proxy, the redirect check, and timeouts that end abandoned connections.
+    """
+    parts = urlsplit(url)
+    credentials, at, host = parts.netloc.rpartition("@")
+    limits = aiohttp.ClientTimeout(total=None, sock_connect=remote.TIMEOUT_S, sock_read=remote.TIMEOUT_S)
+    redirects = aiohttp.TraceConfig()
+    redirects.on_request_redirect.append(_check_redirect)
+    client = {"timeout": limits, "trace_configs": [redirects]}
+    if parts.scheme == "https":
+        proxy = proxy_for(f"{parts.hostname}:{parts.port or 443}", os.environ)
+    else:
+        proxy = http_client.proxies(url).get("http")
+    options: dict[str, Any] = {"client_kwargs": client, **({"proxy": proxy} if proxy else {})}
+    if at:
+        encoded = base64.b64encode(unquote_to_bytes(credentials)).decode()
+        options["headers"] = {"Authorization": f"Basic {encoded}"}
+    return urlunsplit(parts._replace(netloc=host)), options

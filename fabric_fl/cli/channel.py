@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from fabric_fl.network.fabric.channelchange import ChannelChange
 
 F = TypeVar("F", bound=Callable[..., Any])
+_ORDERING_MAJORITY = "administrators of a majority of the organisations that run orderers"
 
 
 @click.group(cls=Group)
@@ -69,12 +70,15 @@ def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:
 @_with_proposal_options
 def renew_orderer(orderer: str, file: Path, home: Path, out: Output) -> None:
     """Propose the new TLS certificate of ORDERER."""
-    _write_proposal(
-        _channel_change(home).renew_orderer(orderer),
-        file,
-        out,
-        "administrators of a majority of the organisations that run orderers",
-    )
+    _write_proposal(_channel_change(home).renew_orderer(orderer), file, out, _ORDERING_MAJORITY)
+
+
+@channel.command("move-orderer")
+@click.argument("orderer")
+@_with_proposal_options
+def move_orderer(orderer: str, file: Path, home: Path, out: Output) -> None:
+    """Propose the address that consortium.yaml now gives ORDERER."""
+    _write_proposal(_channel_change(home).move_orderer(orderer), file, out, _ORDERING_MAJORITY)
 
 
 def _channel_change(home: Path) -> ChannelChange:

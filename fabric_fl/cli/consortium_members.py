@@ -132,8 +132,8 @@ def _confirm_words(question: MembershipProposal, heard: str | None) -> None:
 
     if question.request is None:
         return
-    request = question.request
-    click.echo(f"{request.name} ({request.entry.msp_id}) asks to join. Your programs will connect to:", err=True)
+    request, role = question.request, " as a guest, without a vote" if question.is_guest else ""
+    click.echo(f"{request.name} ({request.entry.msp_id}) asks to join{role}. Your programs will connect to:", err=True)
     for address in question.addresses:
         inside = ", in your own network" if address.inside else ", not found from here" if address.is_unknown else ""
         click.echo(f"  {address.what}  {address.address}{inside}", err=True)

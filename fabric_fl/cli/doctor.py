@@ -28,16 +28,21 @@ if TYPE_CHECKING:
 )
 @with_output
 def doctor(home: Path, profile: Path | None, out: Output) -> None:
-    """Diagnose a network and suggest fixes; exit code 1 if there is a problem."""
+    """Diagnose a network and suggest fixes; exit code 1 if there is a problem, but not for a warning."""
     checks = []
     for check in _run_network_checks(home, profile):
         checks.append(check)
         if not out.is_json:
             _print_check_result(check)
     if out.is_json:
-        out.value([{"check": check.name, "findings": [vars(each) for each in check.findings]} for check in checks])
+        out.value(list(map(_check_json, checks)))
     if any(check.findings for check in checks):
         sys.exit(1)
+
+
+def _check_json(check: Check) -> dict[str, object]:
+    warnings = {"warnings": list(map(vars, check.warnings))} if check.warnings else {}
+    return {"check": check.name, "findings": list(map(vars, check.findings)), **warnings}
 
 
 def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
@@ -53,8 +58,9 @@ def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
 
 
 def _print_check_result(check: Check) -> None:
-    """Print "ok" for a network health check that passed, or else each problem that it found with its remedy."""
-    if not check.findings:
+    """Print "ok" for a network health check that passed, or else each problem or warning with its remedy."""
+    if not (check.findings or check.warnings):
         click.echo(f"ok       {check.name}")
-    for finding in check.findings:
-        click.echo(f"problem  {check.name}: {finding.problem}\n         {with_runnable(finding.remedy)}")
+    for word, findings in (("problem", check.findings), ("warning", check.warnings)):
+        for finding in findings:
+            click.echo(f"{word}  {check.name}: {finding.problem}\n         {with_runnable(finding.remedy)}")

@@ -108,7 +108,12 @@ def _best_model_bytes(session: Session, task: str) -> bytes:
 @click.option("--name", help="Your organisation's name. Default: the one in the invitation.")
 @click.option("--contact", default="", help="Your contact person for the members: a name and a phone number.")
 @click.option("--host", help="Host name at which the members can reach this computer, such as node.st-lukas.example.")
-@click.option("--blobs", help="URL of your blob store, where the members read your updates: a bucket or a web server.")
+@click.option("--guest", is_flag=True, help="Run only your jobs, and open no port: use the inviting member's peer.")
+@click.option(
+    "--blobs",
+    help="A bucket or a web server from which the members read your updates. Default: a store for members only, on "
+    "this computer or, for a guest, at the inviting member.",
+)
 @click.option(
     "--out",
     "target",
@@ -132,6 +137,7 @@ def join(
     name: str | None,
     contact: str,
     host: str | None,
+    guest: bool,
     blobs: str | None,
     target: Path,
     data: Path | None,
@@ -145,6 +151,8 @@ def join(
     You can stop at any time: the same command continues. Without INVITATION, it opens a page that guides you through
     the steps.
     """
+    if guest and (host or invitation is None):
+        raise click.UsageError("--guest needs the file INVITATION, and no --host: nobody connects to a guest.")
     if invitation is None:
         _serve_page(home)
         return
@@ -164,9 +172,12 @@ def join(
     request = _existing_request(target, invited)
     if request is None:
         invited.check_not_expired(datetime.datetime.now().astimezone().date())
-        if newcomer.needs_address and not host:
-            host = click.prompt("Host name at which the members can reach this computer", err=True)
-        request = newcomer.prepare(name or invited.guest, contact, host or "localhost", blobs)
+        if guest:
+            request = newcomer.prepare_as_guest(name or invited.guest, contact, blobs)
+        else:
+            if newcomer.needs_address and not host:
+                host = click.prompt("Host name at which the members can reach this computer", err=True)
+            request = newcomer.prepare(name or invited.guest, contact, host or "localhost", blobs)
         with new_file(target) as file:
             file.write_text(request.text, encoding="utf-8")
     value = {"file": str(target), "words": request.words, "msp_id": request.entry.msp_id}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -19,7 +20,7 @@ from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, aligned, with_output
 from fabric_fl.cli.support.printed_commands import home_or_profile, is_named_by_profile, runnable, with_runnable
 from fabric_fl.network import Consortium, ExternalChaincode
-from fabric_fl.network.consortium import Versions
+from fabric_fl.network.consortium import HOST_AND_PORT, Address, Guest, Organisation, Versions
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.plan import Plan, load_requested
 
@@ -31,7 +32,7 @@ _CONSORTIUM = Path("network/consortium.yaml")
     headings={
         "Run a network": ("up", "status", "logs", "restart", "down"),
         "Set up Hyperledger Fabric": ("install", "share", "import", "package", "attach"),
-        "Keep it running": ("service", "renew"),
+        "Keep it running": ("service", "renew", "upgrade"),
     },
 )
 def network() -> None:
@@ -54,6 +55,22 @@ class _Chaincode(click.ParamType[ExternalChaincode]):
         return ExternalChaincode(name, organisation, address)
 
 
+class _Listen(click.ParamType[tuple[int, Address]]):
+    """The click type of an option that maps a published port to a listening address."""
+
+    name = "PORT=[HOST:]PORT"
+
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> tuple[int, Address]:
+        """Parse an option value PORT=[HOST:]PORT; without a host, the server listens on all interfaces."""
+        published, _, local = str(value).partition("=")
+        address = local if ":" in local else f"0.0.0.0:{local}"
+        if not (
+            published.isdecimal() and re.fullmatch(HOST_AND_PORT, address) and 0 < Address.parse(address).port < 2**16
+        ):
+            self.fail(f"{value!r} is not PORT=[HOST:]PORT, as 443=7051", param, ctx)
+        return int(published), Address.parse(address)
+
+
 @network.command()
 @click.option("--consortium", type=click.Path(path_type=Path, dir_okay=False), help=f"Default: {_CONSORTIUM}.")
 @click.option(
@@ -70,6 +87,12 @@ class _Chaincode(click.ParamType[ExternalChaincode]):
 @click.option(
     "--org", "here", multiple=True, help="Run only this organisation's part; the others run theirs elsewhere."
 )
+@click.option(
+    "--listen",
+    type=_Listen(),
+    multiple=True,
+    help="Listen elsewhere than on a published port, such as 443=7051 or 7051=10.0.0.5:7051. It is remembered.",
+)
 @click.option("--memory", is_flag=True, help="Keep the ledger in memory (devnet only).")
 @home_or_profile
 @with_output
@@ -79,6 +102,7 @@ def up(
     engine: str | None,
     chaincodes: tuple[ExternalChaincode, ...],
     here: tuple[str, ...],
+    listen: tuple[tuple[int, Address], ...],
     memory: bool,
     home: Path,
     out: Output,
@@ -103,6 +127,7 @@ def up(
         memory=memory,
         chaincodes=chaincodes,
         here=here,
+        listen=dict(listen),
         any_ports=consortium is None and wanted.has_customary_ports,
         tell=lambda line: click.echo(line, err=True),
     )
@@ -286,6 +311,39 @@ def renew(home: Path, out: Output) -> None:
 
 
 @network.command()
+@home_or_profile
+@with_output
+def upgrade(home: Path, out: Output) -> None:
+    """Approve the installed release of the contract, and show who else has.
+
+    The peers switch to it once a majority has approved; until then, the present contract runs.
+    """
+    from fabric_fl.network.fabric.contract_status import contract_status
+
+    last = load_requested(Home.at(home))
+    if last.guests:
+        raise networks.UpgradeError(
+            "a guest runs no contract", remedy="Install the new release, and restart your jobs."
+        )
+    running = networks.up(
+        last.consortium,
+        home=home,
+        engine=last.engine,
+        memory=last.memory,
+        chaincodes=last.chaincodes,
+        upgrade=True,
+        tell=lambda line: click.echo(line, err=True),
+    )
+    status = contract_status(home) if last.engine == "fabric" else None
+    if status is not None:
+        out.text(status.sentence, dataclasses.asdict(status))
+    elif running.plan.organisations and not last.memory:
+        out.text("Devnet runs the installed contract.", {})
+    else:
+        out.text("Nothing was upgraded: this machine has no peer, or keeps its ledger in memory.", {})
+
+
+@network.command()
 @output_argument("file", click.Path(path_type=Path, dir_okay=False))
 @home_or_profile
 @with_output
@@ -314,6 +372,7 @@ def package(folder: Path, address: str | None, out: Output) -> None:
     """Write the contract's package and its external builder to FOLDER, for a channel that you operate yourself.
 
     Prints the package ID, which is the same at all organisations that have the same version of fabric-fl.
+    FOLDER/version has the version to approve.
     """
     from fabric_fl.network.fabric import contract_tls
     from fabric_fl.network.fabric.package import write_for_peers
@@ -412,15 +471,19 @@ def _network_status_json(now: networks.NetworkStatus) -> dict[str, object]:
             {
                 "name": organisation.name,
                 "msp_id": organisation.msp_id,
-                "gateway": str(organisation.peers[0]),
-                "ca": f"https://{organisation.ca}",
+                "gateway": _gateway(now.plan, organisation),
+                "ca": None if isinstance(organisation, Guest) else f"https://{organisation.ca}",
                 "profile": str(now.home / organisation.name),
                 "endorses": not now.endorses[organisation.name],
                 "problem": now.endorses[organisation.name],
             }
-            for organisation in now.plan.organisations
+            for organisation in now.plan.members
         ],
     }
+
+
+def _gateway(plan: Plan, member: Organisation | Guest) -> str:
+    return str((plan.consortium.operator_of(member) if isinstance(member, Guest) else member).peers[0])
 
 
 def _print_status(now: networks.NetworkStatus) -> None:
@@ -441,13 +504,13 @@ def _print_status(now: networks.NetworkStatus) -> None:
         (
             organisation.name,
             organisation.msp_id,
-            str(organisation.peers[0]),
-            str(organisation.ca),
+            _gateway(now.plan, organisation),
+            "-" if isinstance(organisation, Guest) else str(organisation.ca),
             now.endorses[organisation.name] or "yes",
         )
-        for organisation in now.plan.organisations
+        for organisation in now.plan.members
     ]
-    for line in [*aligned(rows), "", *aligned(rows_of_organisations)]:
+    for line in [*([*aligned(rows), ""] if not now.plan.guests else []), *aligned(rows_of_organisations)]:
         click.echo(line)
     for finding in now.jobs:
         click.echo(f"\nproblem  {finding.problem}\n         {with_runnable(finding.remedy)}")

@@ -21,6 +21,7 @@ from fl_chaincode.records import (
     Declaration,
     Motion,
     Participant,
+    StoreAddress,
 )
 
 _MAX_ID_STEM = 56  # characters of a request_id, before its number
@@ -45,6 +46,7 @@ class MemberCalls(ContractCalls):
         *,
         attachment: str | None = None,
         signature: str | None = None,
+        operator: str | None = None,
     ) -> Motion:
         """Vote for a governance motion, which takes effect as soon as a majority of the consortium has voted for it.
 
@@ -57,9 +59,10 @@ class MemberCalls(ContractCalls):
             attachment: Further details of the organisation to admit or dismiss, such as its join request. All voters
                 must give the same text.
             signature: The signature of the voter's administrator on the channel's configuration update.
+            operator: If the organisation to admit is a guest, the MSP ID of the member whose peer it uses.
         """
         order = {"request_id": request_id, "kind": kind, "subject": subject}
-        optional = {"attachment": attachment, "signature": signature}
+        optional = {"attachment": attachment, "signature": signature, "operator": operator}
         order |= {name: text for name, text in optional.items() if text is not None}
         return self._write(Motion, "consortium:Vote", order)
 
@@ -148,6 +151,14 @@ class MemberCalls(ContractCalls):
     def participants(self) -> tuple[Participant, ...]:
         """Return the profile and status of every registered organisation."""
         return self._read_all(Participant, "participants:List")
+
+    def publish_store(self, url: str, *, replaces: str | None = None) -> StoreAddress:
+        """Publish the address of the organisation's blob store. `replaces` is the one that the others' files name."""
+        return self._write(StoreAddress, "stores:Publish", {"url": url} | ({"replaces": replaces} if replaces else {}))
+
+    def store_addresses(self) -> tuple[StoreAddress, ...]:
+        """Return the addresses that organisations have published for their blob stores."""
+        return self._read_all(StoreAddress, "stores:List")
 
     def declare(
         self, purpose: str, number: int, *, digest: str, num_examples: int, last_round: int | None = None

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from fabric_fl._lazy import loader
 
 if TYPE_CHECKING:
-    from fabric_fl.network.consortium import Address, Batch, Consortium, Organisation, Versions
+    from fabric_fl.network.consortium import Address, Batch, Consortium, Guest, Organisation, Versions
     from fabric_fl.network.consortiumfile import load_consortium
     from fabric_fl.network.errors import (
         ConsortiumError,
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
         NotReadyError,
         OthersAwaitedError,
         PortTakenError,
+        UpgradeError,
     )
     from fabric_fl.network.lifecycle import NetworkStatus, RunningNetwork, down, log_command, restart, status, up
     from fabric_fl.network.plan import ExternalChaincode, Plan
@@ -31,6 +32,7 @@ __all__ = [
     "EngineError",
     "ExchangeError",
     "ExternalChaincode",
+    "Guest",
     "NetworkChangedError",
     "NetworkError",
     "NetworkStatus",
@@ -41,6 +43,7 @@ __all__ = [
     "Plan",
     "PortTakenError",
     "RunningNetwork",
+    "UpgradeError",
     "Versions",
     "down",
     "load_consortium",
@@ -53,7 +56,7 @@ __all__ = [
 __getattr__ = loader(
     __name__,
     {
-        **dict.fromkeys(("Address", "Batch", "Consortium", "Organisation", "Versions"), "consortium"),
+        **dict.fromkeys(("Address", "Batch", "Consortium", "Guest", "Organisation", "Versions"), "consortium"),
         "load_consortium": "consortiumfile",
         **dict.fromkeys(
             (
@@ -67,6 +70,7 @@ __getattr__ = loader(
                 "NotReadyError",
                 "OthersAwaitedError",
                 "PortTakenError",
+                "UpgradeError",
             ),
             "errors",
         ),

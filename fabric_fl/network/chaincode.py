@@ -1,40 +1,79 @@
-"""Define how each local organisation's chaincode server process is started."""
+"""Define how each local organisation's processes of the contract are started."""
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
+from fabric_fl.network.consortium import Address, Organisation
+from fabric_fl.network.fabric import connections
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.rules import Rules, Served
+from fabric_fl.network.fabric.topology import Topology, assign_ports
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
+from hlf.osutil.http_client import is_loopback
 
 
-def chaincode_programs(
-    plan: Plan, registered_as: str, tls: Callable[[str], Mapping[str, str]] = lambda _: {}
-) -> list[Program]:
-    """Return the command and environment that start the fabric-fl chaincode server of each local organisation.
+@dataclass(frozen=True)
+class ContractProcess:
+    """A process that serves one version of the rules to one organisation's peers.
 
-    Organisations whose operator starts that server separately are omitted.
-
-    Args:
-        plan: The network's settings.
-        registered_as: The chaincode package ID, which each server gets as CHAINCODE_ID.
-        tls: Function that returns the TLS environment variables for an organisation's server, given its name.
+    Attributes:
+        name: Its name in `status`, `logs` and `restart`.
+        field: What its address is called in messages.
     """
-    consortium = plan.consortium
-    elsewhere = {external.organisation for external in plan.chaincodes if external.name == consortium.chaincode}
-    return [
-        Program(
-            name=f"{consortium.chaincode}-{organisation.name}",
-            command=(sys.executable, "-m", "fl_chaincode"),
+
+    name: str
+    organisation: str
+    rules: Rules
+    address: Address
+    field: str
+
+    def program(self, plan: Plan) -> Program:
+        """Return the command and the environment that start the process."""
+        return Program(
+            name=self.name,
+            command=self.rules.command,
             environment={
-                "CHAINCODE_ID": registered_as,
-                "CHAINCODE_SERVER_ADDRESS": str(organisation.chaincode),
-                "FL_CONSORTIUM": ",".join(consortium.msp_ids),
-                **tls(organisation.name),
+                "CHAINCODE_ID": self.rules.package.id,
+                "CHAINCODE_SERVER_ADDRESS": str(self.address),
+                "FL_CONSORTIUM": ",".join(plan.consortium.msp_ids),
+                **connections.process_environment(self.organisation),
             },
-            listens={f"{organisation.name}.chaincode": organisation.chaincode},
+            listens={self.field: self.address},
         )
-        for organisation in plan.organisations
-        if organisation.name not in elsewhere
-    ]
+
+
+def contract_processes(plan: Plan, layout: Layout, served: Served) -> list[ContractProcess]:
+    """Return the processes of the local organisations, except for those whose operator starts them separately."""
+    chaincode = plan.consortium.chaincode
+    elsewhere = {external.organisation for external in plan.chaincodes if external.name == chaincode}
+    processes = []
+    for organisation in plan.organisations:
+        name, owner = f"{chaincode}-{organisation.name}", organisation.name
+        if served.current is not None and owner not in elsewhere:
+            # Rules without a copy must keep their address, because another would restart their process.
+            address = loopback_address(organisation) if served.current.has_copy else organisation.chaincode
+            processes.append(ContractProcess(name, owner, served.current, address, f"{owner}.chaincode"))
+        if served.upgrade is not None and owner not in elsewhere:
+            upgrade = f"{name}.upgrade"
+            address = Address("localhost", assign_ports(layout, plan.consortium, upgrade)[upgrade])
+            processes.append(ContractProcess(upgrade, owner, served.upgrade, address, upgrade))
+    return processes
+
+
+def write_connections(plan: Plan, topology: Topology, layout: Layout, served: Served) -> None:
+    """Tell the local peers where their chaincode processes listen, and with which keys they reach them."""
+    for organisation in plan.organisations:
+        connections.write_trusted(plan.consortium.chaincode, organisation.name, loopback_address(organisation), layout)
+    for external in plan.chaincodes:
+        connections.write_external(external.name, external.organisation, external.address, layout)
+    for process in contract_processes(plan, layout, served):
+        for peer in topology.peers_of(process.organisation):
+            connections.redirect(peer, process.rules.package, process.address, layout)
+
+
+def loopback_address(organisation: Organisation) -> Address:
+    """Return where an organisation's contract listens. Only its peers call it, and they run on the same machine."""
+    address = organisation.chaincode
+    return address if is_loopback(address.host) else Address("localhost", address.port)

@@ -5,13 +5,14 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 
 from hlf.osutil.ports import free_ports
 
 ORDERER_MSP_ID = "OrdererMSP"
 INVITATION_DAYS = 14
 """How long an invitation is valid by default."""
+GUEST_QUOTA_GB = 50
 CHAINCODE_NAME = r"[A-Za-z0-9]+([-_][A-Za-z0-9]+)*"
 _LABEL = r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 HOST_AND_PORT = rf"(?=[^:]{{1,253}}:){_LABEL}(\.{_LABEL})*:(0|[1-9][0-9]{{0,4}})"
@@ -40,6 +41,12 @@ class Address:
     def __str__(self) -> str:
         return f"{self.host}:{self.port}"
 
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Parse "host:port". Raises `ValueError` if the port is not a number."""
+        host, _, port = text.rpartition(":")
+        return cls(host, int(port))
+
 
 @dataclass(frozen=True)
 class Organisation:
@@ -47,7 +54,7 @@ class Organisation:
 
     Attributes:
         orderers: Orderers that it runs; empty if a separate organisation runs all orderers.
-        blobs: URL from which other members read its blobs; None if they share a file system.
+        blobs: URL from which other members read its blobs; None if they share a file system, or `up` chooses one.
     """
 
     name: str
@@ -57,6 +64,26 @@ class Organisation:
     chaincode: Address
     orderers: tuple[Address, ...] = ()
     blobs: str | None = None
+
+
+@dataclass(frozen=True)
+class Guest:
+    """A member that runs only its jobs, and opens no port.
+
+    Attributes:
+        operator: Name of the organisation whose peers it uses.
+        blobs: URL at which it publishes: a bucket, or its share of its operator's store.
+        quota_gb: The room that it may take in its operator's store, in gigabytes.
+    """
+
+    name: str
+    msp_id: str
+    operator: str
+    blobs: str
+    quota_gb: int = GUEST_QUOTA_GB
+
+
+_Member = TypeVar("_Member", Organisation, Guest)
 
 
 @dataclass(frozen=True)
@@ -89,7 +116,10 @@ class Versions:
 
 @dataclass(frozen=True)
 class Consortium:
-    """A channel's organisations and settings. `orderers` is empty if the members run the orderers themselves."""
+    """A channel's members and settings.
+
+    `organisations` are the members that run peers. `orderers` is empty if these run the orderers themselves.
+    """
 
     organisations: tuple[Organisation, ...]
     orderers: tuple[Address, ...]
@@ -98,6 +128,7 @@ class Consortium:
     endorsement: str = "majority"
     batch: Batch = field(default_factory=Batch)
     fabric: Versions | None = None  # None: the version of the installed programs
+    guests: tuple[Guest, ...] = ()
 
     @classmethod
     def default(cls, organisations: int = 3) -> Self:
@@ -118,8 +149,27 @@ class Consortium:
 
     @property
     def msp_ids(self) -> tuple[str, ...]:
-        """The MSP IDs of all member organisations."""
+        """The MSP IDs of the members that run peers."""
         return tuple(organisation.msp_id for organisation in self.organisations)
+
+    @property
+    def members(self) -> tuple[Organisation | Guest, ...]:
+        """The organisations that run peers, and then the guests."""
+        return (*self.organisations, *self.guests)
+
+    def operator_of(self, guest: Guest) -> Organisation:
+        """Return the organisation whose peers a guest uses."""
+        return next(organisation for organisation in self.organisations if organisation.name == guest.operator)
+
+    def with_member(self, member: Organisation | Guest) -> Self:
+        """Return a copy with a member added, or in place of the one that has its name."""
+
+        def placed(members: tuple[_Member, ...], new: _Member) -> tuple[_Member, ...]:
+            return tuple(({each.name: each for each in members} | {new.name: new}).values())
+
+        if isinstance(member, Guest):
+            return dataclasses.replace(self, guests=placed(self.guests, member))
+        return dataclasses.replace(self, organisations=placed(self.organisations, member))
 
     @property
     def ordering(self) -> tuple[Address, ...]:
@@ -186,7 +236,10 @@ class Consortium:
 
     def to_json(self) -> dict[str, Any]:
         """Return the consortium's settings as a dictionary that can be stored as JSON."""
-        return dataclasses.asdict(self)
+        record = dataclasses.asdict(self)
+        if not self.guests:  # Founders compare the digest of this record, also with earlier releases.
+            del record["guests"]
+        return record
 
     @classmethod
     def from_json(cls, record: dict[str, Any]) -> Self:
@@ -196,6 +249,7 @@ class Consortium:
                 **record,
                 "orderers": tuple(Address(**address) for address in record["orderers"]),
                 "batch": Batch(**record["batch"]),
+                "guests": tuple(Guest(**guest) for guest in record.get("guests", ())),
                 # records of older versions have none
                 "fabric": Versions(**fabric) if (fabric := record.get("fabric")) else None,
                 "organisations": tuple(

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from fabric_protos.msp.msp_principal_pb2 import MSPRole
 
 from fabric_fl.network.consortium import (
     CHAINCODE_NAME,
+    GUEST_QUOTA_GB,
     HOST_AND_PORT,
     ORDERER_MSP_ID,
     Address,
     Batch,
     Consortium,
+    Guest,
     Organisation,
     Versions,
     address_rule,
@@ -56,7 +60,7 @@ def read_consortium(text: str) -> Consortium:
 def _parse_consortium(document: Field) -> Consortium:
     """Build a `Consortium` from the YAML document of consortium.yaml, validating all of its fields."""
     fields = document.mapping(
-        ("schema", "channel", "organisations"), ("orderers", "chaincode", "endorsement", "batch", "fabric")
+        ("schema", "channel", "organisations"), ("orderers", "chaincode", "endorsement", "batch", "fabric", "guests")
     )
     if fields["schema"].integer(0, 2**31) != SCHEMA:
         raise fields["schema"].error(f"this version of fabric-fl reads schema {SCHEMA}")
@@ -77,6 +81,8 @@ def _parse_consortium(document: Field) -> Consortium:
         channel=fields["channel"].string(r"[a-z][a-z0-9.-]{0,248}", "a channel name in lower case"),
         **{"orderers": (), **optional},
     )
+    if "guests" in fields:
+        consortium = dataclasses.replace(consortium, guests=_parse_guests(fields["guests"], consortium.organisations))
     if consortium.orderers and len(consortium.ordering) > len(consortium.orderers):
         raise fields["orderers"].error("orderers are listed here or by the organisations that run them, not both")
     if len(consortium.ordering) not in (1, 3, 5):
@@ -100,11 +106,10 @@ class _Addresses:
         if re.fullmatch(HOST_AND_PORT, text) is None:
             rule = address_rule(text)
             raise entry.error(f"expected {meaning}, found {text!r}" + (f"; {rule}" if rule else ""))
-        host, _, port = text.rpartition(":")
-        address = Address(host, int(port))
+        address = Address.parse(text)
         if address.port > 65535:
             raise entry.error(f"expected {meaning}, found {text!r}")
-        normalised = Address("localhost" if host == "127.0.0.1" else host.lower(), address.port)
+        normalised = Address("localhost" if address.host == "127.0.0.1" else address.host.lower(), address.port)
         if address.port and normalised in self._seen:
             raise entry.error(f"{address} is also that of {self._seen[normalised]}")
         self._seen[normalised] = entry.path
@@ -117,27 +122,56 @@ def _parse_organisations(entries: Field, addresses: _Addresses) -> tuple[Organis
     for entry in entries.sequence():
         fields = entry.mapping(("name", "msp_id", "peers", "ca", "chaincode"), ("orderers", "blobs"))
         organisation = Organisation(
-            name=fields["name"].string(_NAME, "a name of lower-case letters, digits and hyphens"),
-            msp_id=fields["msp_id"].string(
-                r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}", "an MSP id of letters, digits, dots and hyphens"
-            ),
+            *_parse_names(fields, organisations),
             peers=tuple(map(addresses.read, fields["peers"].sequence(1, 9))),
             ca=addresses.read(fields["ca"]),
             chaincode=addresses.read(fields["chaincode"]),
             orderers=tuple(map(addresses.read, fields["orderers"].sequence(1, 5))) if "orderers" in fields else (),
-            blobs=fields["blobs"].string(_URL, "a URL such as https://blobs.org1.example")
-            if "blobs" in fields
-            else None,
+            blobs=_parse_blobs(fields["blobs"]) if "blobs" in fields else None,
         )
-        if organisation.name in _RESERVED_NAMES:
-            raise fields["name"].error(f"{organisation.name} is the name of a directory of the network itself")
-        if organisation.msp_id == ORDERER_MSP_ID:
-            raise fields["msp_id"].error(f"{ORDERER_MSP_ID} is the orderers' own")
-        for attribute in ("name", "msp_id"):
-            if getattr(organisation, attribute) in [getattr(other, attribute) for other in organisations]:
-                raise fields[attribute].error("another organisation already uses it")
         organisations.append(organisation)
     return tuple(organisations)
+
+
+def _parse_guests(entries: Field, organisations: Sequence[Organisation]) -> tuple[Guest, ...]:
+    """Parse and validate consortium.yaml's `guests`, each of which names one of the organisations as its operator."""
+    guests: list[Guest] = []
+    operators = [organisation.name for organisation in organisations]
+    for entry in entries.sequence():
+        fields = entry.mapping(("name", "msp_id", "operator", "blobs"), ("quota_gb",))
+        guest = Guest(
+            *_parse_names(fields, [*organisations, *guests]),
+            operator=fields["operator"].string("|".join(operators), f"one of {', '.join(operators)}"),
+            blobs=_parse_blobs(fields["blobs"]),
+            quota_gb=fields["quota_gb"].integer(0, 10**6) if "quota_gb" in fields else GUEST_QUOTA_GB,
+        )
+        guests.append(guest)
+    return tuple(guests)
+
+
+def _parse_names(fields: Mapping[str, Field], others: Sequence[Organisation | Guest]) -> tuple[str, str]:
+    """Return a member's name and MSP ID; reject one that is reserved, or that another member has."""
+    name = fields["name"].string(_NAME, "a name of lower-case letters, digits and hyphens")
+    msp_id = fields["msp_id"].string(
+        r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}", "an MSP id of letters, digits, dots and hyphens"
+    )
+    if name in _RESERVED_NAMES:
+        raise fields["name"].error(f"{name} is the name of a directory of the network itself")
+    if msp_id == ORDERER_MSP_ID:
+        raise fields["msp_id"].error(f"{ORDERER_MSP_ID} is the orderers' own")
+    for attribute, value in (("name", name), ("msp_id", msp_id)):
+        if value in [getattr(other, attribute) for other in others]:
+            raise fields[attribute].error("another organisation already uses it")
+    return name, msp_id
+
+
+def _parse_blobs(entry: Field) -> str:
+    url = entry.string(_URL, "a URL such as https://blobs.org1.example")
+    try:
+        _ = url.startswith("https://") and urlsplit(url).port
+    except ValueError as error:
+        raise entry.error(f"{url!r} has no valid port") from error
+    return url
 
 
 def _parse_endorsement_policy(entry: Field) -> str:

@@ -16,10 +16,11 @@ from typing import Any
 from fabric_fl.network.consortium import ORDERER_MSP_ID
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import EngineError
-from fabric_fl.network.fabric.package import VERSION, package, rules_digest
+from fabric_fl.network.fabric.package import VERSION, package
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
+from fl_chaincode.release import rules_digest
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 DEVNET = "devnet"
@@ -77,9 +78,16 @@ class DevnetEngine:
         return [program]
 
     def bring_up(
-        self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
+        self,
+        plan: Plan,
+        home: Home,
+        wanted: Sequence[Program],
+        supervisor: Runner,
+        notify: Callable[[str], None],
+        *,
+        upgrade: bool | None = None,
     ) -> None:
-        """Start the processes in `wanted` under the supervisor. Devnet, the embedded ledger, needs no other set-up."""
+        """Start the processes in `wanted`. Devnet needs no other set-up, and always runs the installed contract."""
         supervisor.run(wanted)
 
 

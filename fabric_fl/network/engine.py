@@ -42,9 +42,19 @@ class Engine(Protocol):
         """Write the ledger engine's configuration files into `home`, and return the processes that must run."""
 
     def bring_up(
-        self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
+        self,
+        plan: Plan,
+        home: Home,
+        wanted: Sequence[Program],
+        supervisor: Runner,
+        notify: Callable[[str], None],
+        *,
+        upgrade: bool | None = None,
     ) -> None:
-        """Start the network's processes in the order that this ledger engine needs, reporting progress to `notify`."""
+        """Start the network's processes in the order that this ledger engine needs, reporting progress to `notify`.
+
+        `upgrade` is that of `lifecycle.up`.
+        """
 
 
 def choose_engine(

@@ -10,6 +10,7 @@ FabricFLError
     ├── ExchangeError       what another organisation's machine sent does not fit
     ├── InvitationError     an invitation or a request to join cannot be used
     ├── OthersAwaitedError  this machine's part waits for what the others send
+    ├── UpgradeError        the installed contract cannot replace the one that runs
     ├── NoNetworkError      there is nothing to show, log or restart
     └── NotReadyError       the network did not endorse in time
 """
@@ -65,6 +66,13 @@ class NoNetworkError(NetworkError):
 
     code = "FL-NETWORK-NONE"
     remedy = "Start one with `fabric-fl network up`, or pass its folder with --home."
+
+
+class UpgradeError(NetworkError):
+    """The installed release of the contract cannot replace the one that the channel runs."""
+
+    code = "FL-NETWORK-UPGRADE"
+    remedy = "Install the release that the members have agreed on, and run `fabric-fl network upgrade` again."
 
 
 class ExchangeError(NetworkError):

@@ -19,12 +19,12 @@ from fabric_fl.network.doctor import jobs
 from fabric_fl.network.doctor.certificates import check_certificates
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.engine import choose_engine, find_program, remember_programs
-from fabric_fl.network.errors import ConsortiumError, PortTakenError
+from fabric_fl.network.errors import ConsortiumError, NotReadyError, PortTakenError
 from fabric_fl.network.membership.after_admission import welcome
 from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import ExternalChaincode, Plan, load, resolve_ports, save
 from fabric_fl.network.program import ProcessStatus
-from fabric_fl.network.runner import runner_of
+from fabric_fl.network.runner import Runner, runner_of
 from fabric_fl.network.supervision import STOP_SECONDS
 from hlf.clientfiles import extend_path
 from hlf.osutil.ports import claim, is_free
@@ -46,7 +46,7 @@ class RunningNetwork:
 
     def profiles(self) -> list[Path]:
         """Return the profile folder of each organisation on this machine."""
-        return [self.home / organisation.name for organisation in self.plan.organisations]
+        return [self.home / member.name for member in self.plan.members]
 
 
 @dataclass(frozen=True)
@@ -76,6 +76,8 @@ def up(
     timeout_s: float = _READY_SECONDS,
     here: Sequence[str] = (),
     any_ports: bool = False,
+    listen: Mapping[int, Address] | None = None,
+    upgrade: bool | None = None,
 ) -> RunningNetwork:
     """Start the network's processes that are not running yet, and wait until it can endorse transactions.
 
@@ -92,6 +94,10 @@ def up(
             list of the last start applies, or all organisations for a new network.
         any_ports: Whether a port that is in use may be replaced by a free one. Ports of earlier starts are kept,
             and so are all ports of a network that spans several machines.
+        listen: For published ports, the address on which that server listens instead, such as behind NAT. They are
+            added to those of earlier starts.
+        upgrade: On Fabric, True approves the installed contract without waiting for other machines, and False never
+            does. By default, it is approved if it is of a later release than the one that runs.
 
     Raises:
         EngineError: The engine cannot run this network.
@@ -99,19 +105,25 @@ def up(
         PortTakenError: Another process listens on a port that the network needs.
         OthersAwaitedError: The certificates of organisations on other machines have not been imported yet.
         NotReadyError: The network did not endorse a test proposal within `timeout_s`.
+        UpgradeError: `upgrade` leads to an earlier release.
     """
     place = Home.at(home)
     environ = dict(os.environ)
     if place.record.exists():
         known = load(place)
-        here = here or known.here
+        here, listen = here or known.here, {**dict(known.listen), **(listen or {})}
         for variable, value in (("ENGINE", known.engine), ("FABRIC_RUNTIME", known.runtime)):
             environ[variable] = environ.get(variable) or value
+    if any(guest.name in here for guest in consortium.guests):
+        return _up_as_guest(place, Plan("fabric", consortium, here=tuple(here)), tell)
     any_ports = any_ports and not here  # other machines know the ports
     chosen, notice = choose_engine(engine, environ, place)
     _check_chaincodes(consortium, chaincodes)
     _check_local_organisations(consortium, here)
-    requested = Plan(chosen.name, consortium, memory, tuple(chaincodes), runtime=chosen.runtime, here=tuple(here))
+    requested = Plan(
+        *(chosen.name, consortium, memory, tuple(chaincodes), chosen.runtime, tuple(here)),
+        listen=tuple(sorted((listen or {}).items(), key=lambda item: item[0])),
+    )
     chosen.check(requested)
     with place.locked():
         plan = resolve_ports(place, requested)
@@ -125,7 +137,8 @@ def up(
         tell(notice)
         programs = chosen.programs(plan, place)
         supervisor = runner_of(place, plan.runtime)
-        new = set(plan.consortium.addresses().values()) - kept
+        kept_ports = {address.port for address in kept}  # A node that moves to another host name holds its port.
+        new = {address for address in plan.consortium.addresses().values() if address.port not in kept_ports}
         if not (running := supervisor.is_running()):
             orphans.end(place, grace_s=STOP_SECONDS)
         _refuse_taken_ports(
@@ -143,9 +156,13 @@ def up(
             remember_programs(place)
         write_participant_files(place, plan, tell)
         supervisor.prepare(programs, tell)
-        chosen.bring_up(plan, place, programs, supervisor, tell)
-        readiness.wait_until_ready(place, plan, timeout_s, supervisor.startup_error, tell)
-        readiness.init_consortium(place, plan)
+        chosen.bring_up(plan, place, programs, supervisor, tell, upgrade=upgrade)
+        without = _without_local_contract(plan, supervisor) if upgrade and plan.here else []
+        readiness.wait_until_ready(place, plan, timeout_s, supervisor.startup_error, tell, without=without)
+        if not without:
+            readiness.init_consortium(place, plan)
+        if plan.engine != DEVNET:
+            _finish_on_fabric(place, plan, supervisor.startup_error, tell, upgrade=upgrade)
         if plan.engine == DEVNET and (peer := find_program("peer", environ)):  # devnet writes `env` without it
             for organisation in plan.organisations:
                 extend_path(place.organisation(organisation.name), [str(peer.parent)])
@@ -154,6 +171,52 @@ def up(
             tell(welcome(place, plan, newcomers))
         if ends := check_certificates(place.root, datetime.datetime.now(datetime.UTC)):
             tell(f"{len(ends)} certificates expire within a month: {place.command('network', 'renew')} renews them.")
+    return RunningNetwork(place.root, plan)
+
+
+def _without_local_contract(plan: Plan, supervisor: Runner) -> list[str]:
+    """Return the MSP IDs of the members for which this machine runs no process of the committed contract."""
+    running = {process.name for process in supervisor.processes()}
+    chaincode = plan.consortium.chaincode
+    return [each.msp_id for each in plan.consortium.organisations if f"{chaincode}-{each.name}" not in running]
+
+
+def _finish_on_fabric(
+    place: Home, plan: Plan, startup_error: Callable[[], str], tell: Callable[[str], None], *, upgrade: bool | None
+) -> None:
+    """Wait for the stores, publish their addresses, and say if the channel runs another contract than the installed."""
+    from fabric_fl.network.fabric.contract_status import contract_status
+    from fabric_fl.network.store.publishing import publish_addresses, wait_for_stores
+    from fabric_fl.network.store.served import store_notices
+
+    wait_for_stores(plan, place, startup_error)
+    for notice in store_notices(plan, place):
+        tell(notice)
+    publish_addresses(plan, place, tell)
+    if not upgrade and (contract := contract_status(place.root)) is not None and contract.advice:
+        tell(contract.advice)
+
+
+def _up_as_guest(place: Home, requested: Plan, tell: Callable[[str], None]) -> RunningNetwork:
+    """Write a guest's profile, check that its operator serves it, and publish its store's address."""
+    from fabric_fl.network.guest import write_profile
+    from fabric_fl.network.store.publishing import publish_addresses
+
+    if len(requested.here) > 1:
+        raise ConsortiumError("a guest needs a separate network directory", remedy="Name only the guest with --org.")
+    with place.locked():
+        plan = resolve_ports(place, requested)
+        (guest,) = plan.guests
+        write_profile(place, plan, guest)
+        save(place, requested, plan)
+        write_participant_files(place, plan, tell)
+        if problem := readiness.endorse_for_guest(place, plan.consortium, guest):
+            raise NotReadyError(
+                f"{guest.operator}'s peer does not serve {guest.name}: {problem}",
+                remedy=f"Check that this machine may connect to {plan.consortium.operator_of(guest).peers[0]}, "
+                f"directly or through `https_proxy`. Ask {guest.operator} whether it runs, or has moved.",
+            )
+        publish_addresses(plan, place, tell)
     return RunningNetwork(place.root, plan)
 
 
@@ -187,7 +250,7 @@ def status(home: str | Path = ".network") -> NetworkStatus:
     place = Home.at(home)
     plan = load(place)
     processes = runner_of(place).processes()
-    if processes:
+    if processes or plan.guests:
         return NetworkStatus(place.root, plan, processes, readiness.probe(place, plan), jobs.problems(place, plan))
     why = "supervisord has ended, but its processes are still running" if orphans.find(place) else "the network is down"
     return NetworkStatus(place.root, plan, [], {organisation.name: why for organisation in plan.organisations})

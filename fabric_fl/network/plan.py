@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Self
 
-from fabric_fl.network.consortium import Address, Consortium, Organisation
+from fabric_fl.network.consortium import Address, Consortium, Guest, Organisation
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import NetworkChangedError, NetworkError, NoNetworkError
 from hlf.osutil.atomic_write import write_atomically
@@ -34,6 +34,8 @@ class Plan:
         chaincodes: Chaincode processes that the network connects to but does not run.
         here: Names of the organisations that run on this machine; empty means all.
         runtime: native or docker.
+        listen: For published ports, the address on which the server listens instead.
+        former: Earlier addresses, oldest first, each with its field in consortium.yaml, such as "org1.blobs".
     """
 
     engine: str
@@ -42,6 +44,8 @@ class Plan:
     chaincodes: tuple[ExternalChaincode, ...] = ()
     runtime: str = "native"
     here: tuple[str, ...] = ()
+    listen: tuple[tuple[int, Address], ...] = ()
+    former: tuple[tuple[str, str], ...] = ()
 
     @property
     def organisations(self) -> tuple[Organisation, ...]:
@@ -52,9 +56,24 @@ class Plan:
             if not self.here or organisation.name in self.here
         )
 
+    @property
+    def guests(self) -> tuple[Guest, ...]:
+        """The guests whose jobs run on this machine."""
+        return tuple(guest for guest in self.consortium.guests if guest.name in self.here)
+
+    @property
+    def members(self) -> tuple[Organisation | Guest, ...]:
+        """The organisations and guests that have their profile on this machine."""
+        return (*self.organisations, *self.guests)
+
+    def former_of(self, field: str | None) -> tuple[str, ...]:
+        """Return the earlier values of a field of consortium.yaml, oldest first."""
+        return tuple(address for name, address in self.former if name == field)
+
     def to_json(self) -> dict[str, Any]:
         """Return the network's settings (engine, consortium and options) as a dictionary that can be stored as JSON."""
-        return dataclasses.asdict(self)
+        record = dataclasses.asdict(self) | {"consortium": self.consortium.to_json()}
+        return {name: value for name, value in record.items() if value or name not in ("listen", "former")}
 
     @classmethod
     def from_json(cls, record: dict[str, Any]) -> Self:
@@ -67,15 +86,15 @@ class Plan:
             here=tuple(record.get("here", ())),  # records of older versions have none
             # records of older versions have none
             runtime=record.get("runtime", "native"),
+            listen=tuple((port, Address(**address)) for port, address in record.get("listen", ())),
+            former=tuple((name, address) for name, address in record.get("former", ())),
         )
 
 
 def resolve_ports(home: Home, requested: Plan) -> Plan:
     """Return the requested network settings with a number for every port, reusing the ports of earlier starts.
 
-    If the network exists already, the request may change only Fabric's version, add peers, or change the members.
-    Members can be added and removed if each organisation runs its own nodes. On devnet, the built-in stand-in for
-    Fabric, members can only be added.
+    If the network exists already, the request may change only what `_can_become` allows.
 
     Raises:
         NetworkChangedError: `home` holds a network that cannot be changed into `requested`.
@@ -92,24 +111,34 @@ def resolve_ports(home: Home, requested: Plan) -> Plan:
     decided = {organisation.name: organisation for organisation in plan.consortium.organisations}
     consortium = dataclasses.replace(
         requested.consortium,
-        orderers=plan.consortium.orderers,
+        orderers=requested.consortium.orderers if known.here else plan.consortium.orderers,
         fabric=requested.consortium.fabric or plan.consortium.fabric,
         organisations=tuple(
-            _with_added_peers(decided[organisation.name], organisation.peers)
+            _adopted(decided[organisation.name], organisation, can_move=bool(known.here))
             if organisation.name in decided
             else organisation
             for organisation in requested.consortium.organisations
         ),
     )
-    return dataclasses.replace(requested, consortium=consortium.resolved())
+    before, now = _published(plan.consortium), _published(consortium := consortium.resolved())
+    moved = [(field, address) for field, address in before.items() if now.get(field, address) != address]
+    former = [each for each in dict.fromkeys((*plan.former, *moved)) if now.get(each[0], each[1]) != each[1]]
+    return dataclasses.replace(requested, consortium=consortium, former=tuple(former))
+
+
+def _published(consortium: Consortium) -> dict[str, str]:
+    """Return all addresses of a consortium by their field. A store without an address has ""."""
+    stores = {f"{member.name}.blobs": member.blobs or "" for member in consortium.members}
+    return {field: str(address) for field, address in consortium.addresses().items()} | stores
 
 
 def _can_become(known: Plan, requested: Plan) -> bool:
     """Return whether an existing network with the settings `known` can be changed to the `requested` settings.
 
-    The allowed changes are another Fabric version, additional peers, and these changes of membership. A network that
-    spans several machines may gain members, and lose those that run on other machines. Devnet, the built-in stand-in
-    for Fabric, may gain members if it keeps its ledger on disk.
+    The allowed changes are another Fabric version, additional peers, other stores, other listening addresses, and these
+    changes of membership. A network that spans several machines may change its hosts and ports, gain members, and lose
+    those that run on other machines. Devnet, the built-in stand-in for Fabric, may gain members if it keeps its ledger
+    on disk.
     """
     before = {organisation.name: organisation for organisation in known.consortium.organisations}
     now = {organisation.name: organisation for organisation in requested.consortium.organisations}
@@ -117,26 +146,32 @@ def _can_become(known: Plan, requested: Plan) -> bool:
     added, removed = now.keys() - before.keys(), before.keys() - now.keys()
     if (added and not can_add) or (removed and not known.here) or removed & set(known.here):
         return False
+    orderers, can_move = requested.consortium.orderers, bool(known.here)
     grown = dataclasses.replace(
         known.consortium,
         fabric=requested.consortium.fabric,
-        organisations=tuple(_with_added_peers(before[name], now[name].peers) for name in before if name in now),
+        guests=requested.consortium.guests,
+        orderers=orderers
+        if can_move and len(orderers) == len(known.consortium.orderers)
+        else known.consortium.orderers,
+        organisations=tuple(_adopted(before[name], now[name], can_move=can_move) for name in before if name in now),
     )
     common = dataclasses.replace(
         requested.consortium, organisations=tuple(organisation for name, organisation in now.items() if name in before)
     )
     chaincodes = tuple(chaincode for chaincode in requested.chaincodes if chaincode.organisation in before)
-    return dataclasses.replace(known, consortium=grown) == dataclasses.replace(
+    return dataclasses.replace(known, consortium=grown, listen=requested.listen) == dataclasses.replace(
         requested, consortium=common, chaincodes=chaincodes
     )
 
 
-def _with_added_peers(organisation: Organisation, peers: tuple[Address, ...]) -> Organisation:
-    """Return a copy of an organisation whose list of peers is extended to the length of `peers`.
-
-    The existing peers keep their addresses. Only the added peers take theirs from the end of `peers`.
-    """
-    return dataclasses.replace(organisation, peers=organisation.peers + peers[len(organisation.peers) :])
+def _adopted(organisation: Organisation, wanted: Organisation, *, can_move: bool) -> Organisation:
+    """Return an organisation with the changes of `wanted` that it can adopt: its store, added peers, and a move."""
+    keeps_nodes = len(wanted.peers) >= len(organisation.peers) and len(wanted.orderers) == len(organisation.orderers)
+    if can_move and keeps_nodes:
+        return dataclasses.replace(wanted, msp_id=organisation.msp_id)
+    peers = organisation.peers + wanted.peers[len(organisation.peers) :]
+    return dataclasses.replace(organisation, peers=peers, blobs=wanted.blobs)
 
 
 def save(home: Home, requested: Plan, plan: Plan) -> None:
@@ -203,11 +238,17 @@ def _differences(known: Plan, requested: Plan) -> Iterator[str]:
         if name not in wanted:
             yield f"{name} ({member.msp_id}) is missing"
         else:
-            yield from _describe_changed_settings(f"{name}.", vars(member), vars(wanted[name]))
+            yield from _describe_changed_settings(
+                f"{name}.", vars(member), vars(wanted[name]) | {"blobs": member.blobs}
+            )
     yield from _describe_changed_settings(
-        "", vars(before), vars(now) | {"organisations": before.organisations, "fabric": before.fabric}
+        "",
+        vars(before),
+        vars(now) | {"organisations": before.organisations, "fabric": before.fabric, "guests": before.guests},
     )
-    yield from _describe_changed_settings("", vars(known), vars(requested) | {"consortium": before})
+    yield from _describe_changed_settings(
+        "", vars(known), vars(requested) | {"consortium": before, "listen": known.listen}
+    )
 
 
 def _describe_changed_settings(of: str, before: Mapping[str, object], now: Mapping[str, object]) -> Iterator[str]:

@@ -10,7 +10,7 @@ from pathlib import Path
 from fabric_fl.network.consortium import Address
 
 _FABRIC_VARIABLES = re.compile(r"(CORE|ORDERER|FABRIC|CHAINCODE)_")
-_PROXIES = re.compile(r"(http|https|all|grpc)_proxy", re.IGNORECASE)
+_PROXIES = re.compile(r"(http|https|all|grpc|no)_proxy", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -66,8 +66,8 @@ class ProcessStatus:
 def program_environment(environ: Mapping[str, str]) -> dict[str, str]:
     """Return a copy of the environment without Fabric's configuration and proxy variables, for starting nodes.
 
-    Otherwise, client settings that a user has sourced from `.network/org1/env` would apply to every node. Proxy
-    settings are dropped because the channel's nodes reach each other directly.
+    Otherwise, client settings that a user has sourced from `.network/org1/env` would apply to every node. A node that
+    needs a proxy gets it from `fabric.proxy`.
     """
     return {
         name: value

@@ -5,9 +5,10 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.network.consortium import Consortium, Organisation
+from fabric_fl.network.consortium import Consortium, Guest, Organisation
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.plan import Plan
@@ -47,8 +48,23 @@ def endorse_with_all(
     return ""
 
 
+def endorse_for_guest(home: Home, consortium: Consortium, guest: Guest) -> str:
+    """Test whether enough members endorse a guest's proposal through its operator; return "" or the error text."""
+    from hlf.gateway import connect
+
+    try:
+        with connect(home.organisation(guest.name)) as gateway:
+            contract = gateway.network(consortium.channel).contract(consortium.chaincode)
+            contract.new_proposal("consortium:Read").endorse(timeout=_PROBE_SECONDS)
+    except (FabricFLError, OSError) as error:
+        return str(error)
+    return ""
+
+
 def probe(home: Home, plan: Plan) -> dict[str, str]:
     """Test endorsement through each local organisation's gateway; return its error, or "", by organisation."""
+    if plan.guests:
+        return {guest.name: endorse_for_guest(home, plan.consortium, guest) for guest in plan.guests}
     with ThreadPoolExecutor(max(1, len(plan.organisations))) as pool:
         answers = pool.map(
             lambda organisation: endorse_with_all(home, plan.consortium, organisation), plan.organisations
@@ -77,10 +93,10 @@ def committed_definition(home: Home, plan: Plan) -> tuple[int, dict[str, bool]]:
 
 
 def _not_upgraded(home: Home, plan: Plan) -> list[Organisation]:
-    """Return the organisations on other machines that have not approved an upgrade of the contract."""
+    """Return the organisations that lack the contract's committed rules. Founders on other machines are awaited."""
     sequence, approvals = committed_definition(home, plan) if plan.here else (0, {})
-    others = [each for each in plan.consortium.organisations if each not in plan.organisations]
-    return [each for each in others if sequence > 1 and approvals.get(each.msp_id) is False]
+    late = [each for each in plan.consortium.organisations if approvals.get(each.msp_id) is False]
+    return [each for each in late if sequence > 1 or each in plan.organisations]
 
 
 def wait_until_ready(
@@ -89,6 +105,8 @@ def wait_until_ready(
     timeout_s: float,
     startup_error: Callable[[], str],
     notify: Callable[[str], None] = lambda _: None,
+    *,
+    without: Collection[str] = (),
 ) -> None:
     """Wait until the channel's members endorse a test proposal through each gateway on this machine.
 
@@ -101,6 +119,7 @@ def wait_until_ready(
         startup_error: Function that returns an error message if one of the network's processes cannot start, and
             otherwise "". A message ends the wait.
         notify: Receives a message for each organisation that has yet to upgrade.
+        without: MSP IDs of further members that are not asked to endorse.
 
     Raises:
         NotReadyError: A process cannot start, or endorsement through some gateway did not succeed in time. The message
@@ -108,12 +127,18 @@ def wait_until_ready(
     """
     deadline = time.monotonic() + timeout_s
     dead = ""
-    late = _not_upgraded(home, plan)
+    late: list[Organisation] = []
+
+    def problem_of(organisation: Organisation) -> str:
+        late[:] = _not_upgraded(home, plan)  # Another machine may commit an upgrade meanwhile.
+        omitted = {*without, *(each.msp_id for each in late)}
+        is_anyone_left = not omitted.issuperset(plan.consortium.msp_ids)
+        return endorse_with_all(home, plan.consortium, organisation, omitted) if is_anyone_left else ""
 
     def wait(organisation: Organisation) -> str:
         """Retry a test proposal through one organisation's gateway; return "" once endorsed, or the last error."""
         nonlocal dead
-        while problem := endorse_with_all(home, plan.consortium, organisation, [each.msp_id for each in late]):
+        while problem := problem_of(organisation):
             dead = dead or startup_error()
             if dead or time.monotonic() > deadline:
                 return f"{organisation.name}: {problem}"
@@ -129,24 +154,30 @@ def wait_until_ready(
             f"after {timeout_s:.0f} s not every gateway endorses. {'. '.join(problems)}",
             remedy=f"{home.command('network', 'logs')} shows the processes' messages. Run `up` again to wait longer.",
         )
-    for organisation in late:
+    for organisation in (each for each in late if each not in plan.organisations):
         notify(
             f"{organisation.name} has yet to upgrade the contract. Its peers do not endorse until it has installed "
-            "this version of fabric-fl and run `fabric-fl network up`."
+            "the channel's release of fabric-fl and run `fabric-fl network upgrade`."
         )
 
 
 def init_consortium(home: Home, plan: Plan) -> None:
     """Submit `consortium:Init` unless the ledger has a consortium. All endorsers must list the same members."""
-    from hlf.gateway import CommitError, EvaluateError, connect
+    from hlf.gateway import CommitError, EndorseError, EvaluateError, connect
 
+    deadline = time.monotonic() + _PROBE_SECONDS
     for organisation in plan.organisations[:1]:
         with connect(home.organisation(organisation.name)) as gateway:
             contract = gateway.network(plan.consortium.channel).contract(plan.consortium.chaincode)
-            try:
-                contract.evaluate_locally("consortium:Read")
-            except EvaluateError:  # it is not there, or cannot be read: then writing says why
+            while True:
+                with suppress(EvaluateError):  # If the record is missing or unreadable, writing it says why.
+                    contract.evaluate("consortium:Read")  # Its own peers may lack the contract.
+                    return
                 try:
                     contract.submit("consortium:Init")
-                except CommitError:  # another operator's machine wrote it in the same moment
-                    contract.evaluate_locally("consortium:Read")
+                except (CommitError, EndorseError):  # Another machine may be writing it at the same moment.
+                    if time.monotonic() > deadline:
+                        raise
+                    time.sleep(_PAUSE_SECONDS)
+                else:
+                    return

@@ -35,9 +35,9 @@ DISCLOSING_CALLS = (*chain.from_iterable(CALLS.values()), "attestations:Submit")
 """Calls that carry something about an organisation or its data; `disclosures` lists what they have written."""
 OTHER_CALLS = (
     *("consortium", "tasks", "masks", "rounds", "validators", "tokens", "prices", "orders", "offers", "updates:Submit"),
-    *("declarations:Revoke", "privacy:Recall", "privacy:PayAgain", "participants"),
+    *("declarations:Revoke", "privacy:Recall", "privacy:PayAgain", "participants", "stores"),
 )
-"""Calls, or groups of calls, that carry only decisions, payments, keys and digests."""
+"""Calls, or groups of calls, that carry only decisions, payments, addresses, keys and digests."""
 
 
 Span = tuple[int, int]

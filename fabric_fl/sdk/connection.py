@@ -17,6 +17,7 @@ from fl_chaincode.caller import Caller
 from hlf.gateway import connect as connect_gateway
 from hlf.gateway.membership import is_dismissed
 from hlf.gateway.peer import query_peer
+from hlf.gateway.pinned_roots import PINNED_BLOCK, PinnedRoots
 from hlf.gateway.roots import ChannelRoots
 from hlf.profile import ConnectionProfile
 
@@ -29,7 +30,8 @@ def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStac
     settings = profile.participant
     gateway = resources.enter_context(connect_gateway(profile))
     query = partial(query_peer, profile.peer, profile.identity, settings.channel, "qscc")
-    roots = ChannelRoots(profile, settings.channel)
+    pinned = profile.folder / PINNED_BLOCK  # A guest has one.
+    roots = PinnedRoots(pinned.read_bytes(), query) if pinned.exists() else ChannelRoots(profile, settings.channel)
     network, caller = gateway.network(settings.channel), Caller.from_creator(profile.identity.serialize())
 
     def signed(transaction: str) -> SignedCall:

@@ -123,6 +123,11 @@ class MembershipProposal(Protocol):
         ...
 
     @property
+    def is_guest(self) -> bool:
+        """Whether the organisation asks to join as a guest, which gets no vote."""
+        ...
+
+    @property
     def needed(self) -> int:
         """The number of votes that make a majority for this proposal."""
         ...

@@ -175,6 +175,13 @@ class ChannelConfig:
         raise InvalidPolicy("the endorsement policy is empty")
 
 
+def msp_configs(config: configtx_pb2.Config) -> Iterator[tuple[tuple[str, str], Any]]:
+    """Yield the section and name of each organisation's group in a configuration, with its `FabricMSPConfig`."""
+    for section, part in config.channel_group.groups.items():
+        for name, group in part.groups.items():
+            yield (section, name), _parse_fabric_msp_config(group)
+
+
 def _parse_config_value(group: configtx_pb2.ConfigGroup, key: str, message_type: type[Message]) -> Any:
     """Parse a named value of a channel configuration group as a protobuf message, which is empty if it is absent."""
     return unmarshal(message_type, group.values[key].value if key in group.values else b"")

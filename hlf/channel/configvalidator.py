@@ -15,7 +15,7 @@ from typing import NamedTuple, TypeAlias
 
 from fabric_protos.common import common_pb2, configtx_pb2
 
-from hlf.channel.channelconfig import ChannelConfig
+from hlf.channel.channelconfig import ChannelConfig, msp_configs
 from hlf.channel.policies import SignedData
 from hlf.channel.signaturecache import SignatureCache
 from hlf.identity import Identity
@@ -86,6 +86,19 @@ def check_update(current: ChannelConfig, block: common_pb2.Block, signatures: Si
     signed = unmarshal(configtx_pb2.ConfigUpdateEnvelope, payload.data)
     if apply_update(current, signed, signatures).channel_group != proposed.config.channel_group:
         raise ConfigUpdateRefused("its update gives another configuration than it holds")
+    _check_msp_ids(current.config, proposed.config)
+
+
+def _check_msp_ids(before: configtx_pb2.Config, after: configtx_pb2.Config) -> None:
+    """Reject a changed or a shared MSP ID, as Fabric does: one administrator could otherwise pose as another member."""
+    known = dict(msp_configs(before))
+    roots: dict[str, tuple[set[bytes], set[bytes]]] = {}
+    for place, msp in msp_configs(after):
+        if place in known and known[place].name != msp.name:
+            raise ConfigUpdateRefused(f"it changes the MSP ID {known[place].name} to {msp.name}")
+        authorities = (set(msp.root_certs), set(msp.intermediate_certs))
+        if roots.setdefault(msp.name, authorities) != authorities:
+            raise ConfigUpdateRefused(f"it has two MSPs with the ID {msp.name}")
 
 
 def apply_update(

@@ -18,8 +18,8 @@ from hlf.gateway.gateway import Gateway
 from hlf.gateway.signable import Sign
 from hlf.gateway.timeouts import Timeouts
 from hlf.identity import Identity, InvalidIdentity, SigningIdentity
-from hlf.osutil.http_client import grpc_options
 from hlf.osutil.textfile import read_pem
+from hlf.osutil.tunnel import grpc_options
 from hlf.profile import ConnectionProfile, Endpoint, ProfileError
 
 _log = logging.getLogger(__name__)
@@ -109,17 +109,17 @@ def open_channel(endpoint: Endpoint, *, attempt_ms: int = _ATTEMPT_MS) -> grpc.C
         endpoint: The server's address and TLS settings.
         attempt_ms: Milliseconds that gRPC allows for one attempt to connect.
     """
-    options: list[tuple[str, int | str]] = [
-        *_OPTIONS,
-        ("grpc.min_reconnect_backoff_ms", attempt_ms),
-        *grpc_options(endpoint.address, os.environ),
-    ]
+    route = grpc_options(endpoint.address, os.environ)
+    options: list[tuple[str, int | str]] = [*_OPTIONS, ("grpc.min_reconnect_backoff_ms", attempt_ms), *route.items()]
     if endpoint.tls_ca_certs is None:
         return grpc.insecure_channel(endpoint.address, options)
     if endpoint.server_name:
         options.append(("grpc.ssl_target_name_override", endpoint.server_name))
     certificate, key = endpoint.client or (None, None)
-    credentials = grpc.ssl_channel_credentials(endpoint.tls_ca_certs, key, certificate)
+    roots = endpoint.tls_ca_certs
+    if route["grpc.enable_http_proxy"] and os.environ.get("SSL_CERT_FILE"):  # The proxy may inspect TLS.
+        roots += b"\n" + _read_pem_named_by_variable(os.environ, "SSL_CERT_FILE")
+    credentials = grpc.ssl_channel_credentials(roots, key, certificate)
     return grpc.secure_channel(endpoint.address, credentials, options)
 
 

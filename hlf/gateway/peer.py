@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import grpc
+from fabric_protos.common import configtx_pb2
 from fabric_protos.peer import peer_pb2_grpc
 
 from hlf import protoutil
+from hlf.channel.channelconfig import ChannelConfig
 from hlf.gateway.client import from_rpc
 from hlf.gateway.connection import open_channel
 from hlf.gateway.errors import EvaluateError
 from hlf.identity import SigningIdentity
-from hlf.profile import Endpoint
+from hlf.profile import ConnectionProfile, Endpoint
 
 _SUCCEEDED = range(200, 400)
 
@@ -33,3 +37,24 @@ def query_peer(
     if answer.response.status not in _SUCCEEDED:
         raise EvaluateError(f"{peer.name}: {answer.response.message}", transaction_id=transaction_id)
     return bytes(answer.response.payload)
+
+
+def query_own_peers(profile: ConnectionProfile, chaincode: str, *args: str | bytes) -> bytes:
+    """Return the answer of the first of an organisation's own peers that has one, on participant.json's channel.
+
+    Raises:
+        EvaluateError: None of them answered.
+        ProfileError: The profile lacks a peer, an identity or participant.json.
+    """
+    *others, last = profile.peers or (profile.peer,)
+    for peer in others:
+        with suppress(EvaluateError):
+            return query_peer(peer, profile.identity, profile.participant.channel, chaincode, *args)
+    return query_peer(last, profile.identity, profile.participant.channel, chaincode, *args)
+
+
+def channel_config(profile: ConnectionProfile) -> ChannelConfig:
+    """Return the channel's configuration, as an organisation's own peers have it. It raises as `query_own_peers`."""
+    channel = profile.participant.channel
+    answer = query_own_peers(profile, "cscc", "GetChannelConfig", channel)
+    return ChannelConfig.from_config(channel, protoutil.unmarshal(configtx_pb2.Config, answer))

@@ -1,8 +1,7 @@
 """Helpers for outgoing connections: proxy selection, timeouts, and readable explanations of network and TLS errors.
 
-One proxy rule applies to every client. Loopback addresses are always contacted directly. So are peers and orderers,
-unless `grpc_proxy` is set. Everything else (blob stores, certificate authorities) uses `http_proxy` and `https_proxy`,
-except for the hosts in `no_proxy`.
+HTTP clients use `http_proxy` and `https_proxy`, except for loopback addresses and the hosts in `no_proxy`. `tunnel`
+has the rule for members' servers, whose ports a proxy may not allow.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ import ipaddress
 import queue
 import ssl
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
 
@@ -70,12 +69,6 @@ def open_url(request: urllib.request.Request, seconds: float, context: ssl.SSLCo
     if context is not None:
         handlers.append(urllib.request.HTTPSHandler(context=context))
     return urllib.request.build_opener(*handlers).open(request, timeout=seconds)
-
-
-def grpc_options(address: str, environ: Mapping[str, str]) -> tuple[tuple[str, int], ...]:
-    """Return the gRPC options that allow a proxy only if `grpc_proxy` is set and the address is not loopback."""
-    use_proxy = bool(environ.get("grpc_proxy")) and not is_loopback(address.rpartition(":")[0])
-    return (("grpc.enable_http_proxy", int(use_proxy)),)
 
 
 def call_with_timeout(seconds: float, call: Callable[[], _Result]) -> _Result:

@@ -109,6 +109,7 @@ def deals(market: Market) -> None:
 
 def members(market: Market) -> None:
     market.call(ORG3, "participants:Update", {"name": "another"})
+    market.call(ORG3, "stores:Publish", {"url": "https://org3.example:7053"})
     market.call(ORG1, "consortium:Vote", {"request_id": "m", "kind": "remove", "subject": ORG3})
     market.call(ORG1, "consortium:Oppose", "m")
     market.call(ORG1, "consortium:Retract", "m")
@@ -131,6 +132,7 @@ def ask_everything(asked: Asked) -> None:
     assert [motion["request_id"] for motion in asked.read("consortium:Motions")] == ["m"]
     assert asked.read("participants:Read", ORG3)["status"] == "withdrawn"
     assert [participant["msp_id"] for participant in asked.read("participants:List")] == FOUR
+    assert [address["url"] for address in asked.read("stores:List")] == ["https://org3.example:7053"]
     assert asked.read("declarations:Read", ORG3, "sepsis", 1)["revoked"]
     assert len(asked.read("declarations:List", ORG3)) == 3
     assert asked.read("privacy:Read", ORG1, "credit")["used"] == 697_223

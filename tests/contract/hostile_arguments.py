@@ -72,6 +72,7 @@ def valid(scenario: Scenario) -> dict[str, list]:
     entry, theirs = (scenario.read("tokens:Entries", organisation)[0]["id"] for organisation in (ORG1, ORG2))
     return {
         "participants:Register": [{"name": "a", "description": "b", "contact": "c"}],
+        "stores:Publish": [{"url": "https://a.example:7053", "replaces": "s3://b/c"}],
         "participants:Update": [{"name": "a", "description": "b", "contact": "c"}],
         "consortium:Vote": [{"request_id": "m", "kind": "suspend", "subject": ORG2}],
         "declarations:Submit": [declaration()],

@@ -53,6 +53,7 @@ def _organisations(records: Records, model: Model) -> None:
     assert {tuple(consortium["organisations"]) for consortium in records["consortium"]} == {
         tuple(sorted(model.members))
     }
+    assert {store["msp_id"]: [*store["former"], store["url"]] for store in records["store"]} == model.stores
     motions = {
         key: (*motion["what"], sorted(motion["votes"]), motion["carried"], motion["signatures"])
         for key, motion in model.motions.items()

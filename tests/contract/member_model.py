@@ -27,6 +27,7 @@ class Members:
         self.members: set[str] = set()
         self.status: dict[str, tuple[str, str | None]] = {}  # and who suspended it
         self.profiles: dict[str, dict[str, str]] = {}
+        self.stores: dict[str, list[str]] = {}  # the present address last
         self.motions: dict[str, dict[str, Any]] = {}
         self.declared: dict[tuple[str, str], list[dict[str, Any]]] = {}  # by organisation and purpose, the oldest first
 
@@ -60,6 +61,11 @@ class Members:
     def participants_update(self, who: str, change: dict[str, str]) -> None:
         require(self.living(who))
         self.set_profile(who, self.profiles[who] | change)
+
+    def stores_publish(self: Model, who: str, address: dict[str, str]) -> None:
+        known = self.stores.setdefault(who, [])
+        self.wrote = known[-1:] != [address["url"]]
+        self.stores[who] = [*(url for url in known if url != address["url"]), address["url"]]
 
     def participants_suspend(self, who: str) -> None:
         require(self.living(who))

@@ -91,6 +91,7 @@ MEMBERS = (
         '    if stored.suspended_by == CONSORTIUM:\n        raise FLError("FL-PARTICIPANT-STATUS"',
         '    if False:\n        raise FLError("FL-PARTICIPANT-STATUS"',
     ),
+    Mutant("a store's address counts as a former one", "governance.stores", " and url != change.url", ""),
     Mutant("whom to call is never written", "governance.participants", "return contact or None", "return None"),
     Mutant("a vote that is taken back stays", "governance.motions", "if voter != organisation)", "if voter)"),
 )

@@ -12,7 +12,8 @@ import fl_chaincode
 
 HERE = Path(__file__).parent
 PACKAGE = Path(fl_chaincode.__file__).parent
-SHELL = ("__init__.py", "__main__.py", "server.py", "memory.py", "caller.py", "reference.py")  # around the rules
+# around the rules
+SHELL = ("__init__.py", "__main__.py", "server.py", "memory.py", "caller.py", "reference.py", "release.py")
 RULES = sorted(path for path in PACKAGE.rglob("*.py") if path.relative_to(PACKAGE).as_posix() not in SHELL)
 
 PLAY = """

@@ -3,6 +3,7 @@
 import pytest
 
 from fl_chaincode.__main__ import main
+from fl_chaincode.release import RELEASE, rules_digest, version_of
 
 SETTINGS = {
     "FL_CONSORTIUM": "Org1MSP,Org2MSP",
@@ -21,6 +22,16 @@ SETTINGS = {
         ({"FL_CONSORTIUM": "Org1MSP,,Org2MSP"}, "FL_CONSORTIUM lists '', which is not an MSP id"),
         ({"FL_CONSORTIUM": "Org1MSP, Org1MSP"}, "FL_CONSORTIUM lists Org1MSP twice"),
         ({"CHAINCODE_ID": ""}, "CHAINCODE_ID is not set: the package id, as `peer lifecycle` prints it"),
+        (
+            {"CHAINCODE_ID": f"fl_9.0.0+{'0' * 32}:ab"},
+            f"CHAINCODE_ID names the rules 9.0.0+{'0' * 32}, but these are {version_of(rules_digest())}; run the "
+            "approved release, or upgrade the contract first",
+        ),
+        (
+            {"FABRIC_FL_NETWORK_HOME": "/home/a/.network"},
+            f"fl_1.0 was approved for the rules of an earlier release, and {RELEASE} is installed now; "
+            "`fabric-fl network upgrade` approves the new rules",
+        ),
         ({"CHAINCODE_SERVER_ADDRESS": ""}, "CHAINCODE_SERVER_ADDRESS is not set: where to listen, as 0.0.0.0:9999"),
         (
             {"CHAINCODE_TLS_DISABLED": "false"},

@@ -188,6 +188,18 @@ def test_an_admitted_organisation_becomes_a_member_when_it_registers(scenario):
     assert members(scenario) == [ORG1, ORG2, ORG3]
 
 
+def test_a_guest_gets_no_vote_by_its_admission(scenario):
+    as_guest = order("admit", ORG5) | {"operator": ORG1}
+    assert scenario.call(ORG1, "consortium:Vote", as_guest)["operator"] == ORG1
+    scenario.refused("FL-CONFLICT", ORG2, "consortium:Vote", order("admit", ORG5))
+    scenario.refused("FL-JSON-FIELD", ORG2, "consortium:Vote", order("dismiss", ORG3) | {"operator": ORG1})
+    assert scenario.call(ORG2, "consortium:Vote", as_guest)["carried"]
+
+    assert scenario.call(ORG5, "participants:Register", {"name": "St. Lukas", "admission": "m"})["status"] == "active"
+
+    assert members(scenario) == [ORG1, ORG2, ORG3]
+
+
 def test_an_admission_is_valid_only_for_the_organisation_that_it_names(scenario):
     scenario.carry("admit", ORG5)
     scenario.carry("suspend", ORG4, "s")

@@ -105,10 +105,11 @@ def state() -> dict[str, bytes]:
 
 
 def trade(scenario: Scenario, entry: str) -> None:
-    """Leave a record of every kind that the market has."""
+    """Leave a record of every kind that the market has, and a store's address."""
     scenario.call(ORG1, "tokens:Approve", {"request_id": "x", "spender": ORG2, "expected": 0, "amount": 1})
     spending = {"request_id": "x", "owner": ORG1, "inputs": [entry], "to": ORG1, "amount": 1}
     entry = scenario.call(ORG2, "tokens:TransferFrom", spending)["outputs"][1]
+    scenario.call(ORG2, "stores:Publish", {"url": "https://org2.example"})
     scenario.call(ORG2, "prices:Publish", {"request_id": "x", "services": {"gpu-hour": 1}})
     job = {"provider": ORG2, "service": "gpu-hour", "version": 1, "quantity": 1, "job": "anything"}
     scenario.call(ORG1, "orders:Place", {"request_id": "x", "inputs": [entry], **job})

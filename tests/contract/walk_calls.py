@@ -124,6 +124,8 @@ class Calls(RoundCalls):
             return (who, "participants:Update", {part: self.pick([who, str(self.made)])})
         if kind == 6:
             return (who, "consortium:Init")
+        if kind == 10:
+            return (who, "stores:Publish", {"url": f"https://{self.pick('abc')}.example"})
         if kind == 7 and self.chance(0.3):
             return (who, "participants:Withdraw")
         if kind in (8, 9):

@@ -8,7 +8,7 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Protocol
@@ -22,14 +22,6 @@ from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
 HERE = Path(__file__).parent
 FOUNDERS = ("org1", "org2", "org3")
 NEWCOMER = "org4"
-MEMBER = """\
-  - name: org4
-    msp_id: Org4MSP
-    peers: [node.org4.example:7051]
-    ca: node.org4.example:7054
-    chaincode: node.org4.example:7052
-    blobs: http://node.org4.example:8080
-"""
 
 
 class Place(Protocol):
@@ -74,8 +66,8 @@ class Company:
 
     name: str
     machine: Place
-    web: int = 8080
     jobs: list[subprocess.Popen[str]] = field(default_factory=list)
+    variables: dict[str, str] = field(default_factory=dict)
 
     def shell(self, script: str, *, check: bool = True) -> subprocess.CompletedProcess[str]:
         return self.machine.run("bash", "-euc", script, check=check, **self.environment)
@@ -84,7 +76,7 @@ class Company:
     def environment(self) -> dict[str, str]:
         programs = {str(path.parent) for name in FABRIC_PROGRAMS if (path := find_program(name, os.environ))}
         path = os.pathsep.join([str(Path(sys.executable).parent), *sorted(programs), os.environ["PATH"]])
-        return {"ENGINE": "fabric", "ORG": self.name, "PATH": path, "FABRIC_LOGGING_SPEC": "error"}
+        return {"ENGINE": "fabric", "ORG": self.name, "PATH": path, "FABRIC_LOGGING_SPEC": "error", **self.variables}
 
     def agree(self, consortium: str) -> None:
         (self.machine.folder / "network").mkdir(exist_ok=True)
@@ -102,16 +94,20 @@ class Company:
         (own,) = self.status()["organisations"]
         return own["problem"]
 
+    def query(self, *words: str) -> Any:
+        """Return the answer of a query of the contract."""
+        call = shlex.quote(json.dumps({"Args": words}))
+        query = f". .network/$ORG/env; export FABRIC_LOGGING_SPEC=error; peer chaincode query -C fl -n fl -c {call}"
+        return json.loads(self.shell(query).stdout)
+
     def members(self) -> list[str]:
         """Return who decides with the others, as this company's peer has it."""
-        query = """peer chaincode query -C fl -n fl -c '{"Args":["consortium:Read"]}'"""
-        said = self.shell(f". .network/$ORG/env; export FABRIC_LOGGING_SPEC=error; {query}").stdout
-        return list(json.loads(said)["organisations"])
+        return list(self.query("consortium:Read")["organisations"])
 
     @contextmanager
     def serving(self) -> Iterator[None]:
         """Let the others read this company's blobs, as its web server does."""
-        script = f"exec python -m http.server {self.web} --directory .network/{self.name}/blobs 2> web.log"
+        script = f"exec python -m http.server 8080 --directory .network/{self.name}/blobs 2> web.log"
         server = self.machine.start("sh", "-c", script, **self.environment)  # nobody reads a pipe meanwhile
         try:
             yield
@@ -124,7 +120,7 @@ class Company:
         index = str(int(self.name[-1]) - 1)
         program = str(HERE / "organisation_process.py")
         command = (sys.executable, program, f".network/{self.name}", index, task)
-        self.jobs.append(self.machine.start(*command, TRAINS_S=str(seconds)))
+        self.jobs.append(self.machine.start(*command, TRAINS_S=str(seconds), **self.variables))
         return self.jobs[-1]
 
     def end_jobs(self) -> None:
@@ -146,13 +142,14 @@ class Companies(dict[str, Company]):
     here: Callable[[str], str] = staticmethod(lambda script: script)
     """Makes the addresses of the page those of this machine."""
 
-    def carry_out(self, heading: str, everybody: Sequence[str] = FOUNDERS) -> None:
+    def carry_out(self, heading: str, everybody: Sequence[str] = FOUNDERS, **instead: str) -> None:
         """Run the commands under a heading of the page, all who run a block at the same time.
 
         Whoever is asked says yes. Who joins waits for the others, who go on as soon as the file for them is there.
+        `instead` names companies that act in place of those of the page.
         """
         waiting: list[tuple[str, subprocess.Popen[str]]] = []
-        for block in blocks(heading, tuple(everybody)):
+        for block in blocks(heading, tuple(everybody), instead):
             script = "exec < <(yes)\n" + self.here(block.script)
             running = [
                 (script, self[who].machine.start("bash", "-euc", script, **self[who].environment)) for who in block.who
@@ -178,11 +175,8 @@ class Companies(dict[str, Company]):
 
     def train(self, task: str, members: Sequence[str], **changes: Any) -> set[str]:
         """Have members train a task to its end; return the digests that their jobs give."""
-        with ExitStack() as stack:
-            for name in members:
-                stack.enter_context(self[name].serving())
-            self.create(task, members, **changes)
-            return finish([self[name].takes_part(task) for name in members])
+        self.create(task, members, **changes)
+        return finish([self[name].takes_part(task) for name in members], 170)
 
     def create(self, task: str, members: Sequence[str], **changes: Any) -> None:
         """Create a task of these members in the first one's name."""
@@ -190,3 +184,5 @@ class Companies(dict[str, Company]):
         specified = {"trainers": msp_ids, "k": len(members), "min_updates": len(FOUNDERS), **changes}
         program = f"{HERE / 'coordinator_process.py'} .network/{members[0]} {task}"
         self[members[0]].shell(f"python {program} {shlex.quote(json.dumps(specified))}")
+        for name in members:  # Their peers have the block a little later.
+            wait_for(lambda name=name: task in [each["id"] for each in self[name].query("tasks:List")], 60)

@@ -30,4 +30,5 @@ with connect(folder) as gateway:
         store = BlobStore(profile.participant.store)
         spec = task_specification(folder, store, id=task, rounds=2, k=3, min_updates=3, patience_s=30, budget=0)
         spec["scoring"] = {"rule": "leave-one-out", "cap_percent": 200}
-        ledger.create_task(spec | changes)
+        spec |= changes
+        ledger.create_task(spec, [entry.id for entry in ledger.entries(profile.msp_id)] if spec["budget"] else ())

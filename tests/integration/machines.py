@@ -7,26 +7,28 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 _TOOLS = ("ip", "mount", "nsenter", "unshare")
 _SBIN = {"PATH": f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"}
-_SLEEP = "import time; time.sleep(3600)"
+_SLEEP = "import time; time.sleep(7200)"
 
 
 class Machine:
     """One namespace. `folder` is the only one of the machines' directories that its processes see."""
 
-    def __init__(self, name: str, address: str, folder: Path, keeper: int) -> None:
+    def __init__(self, name: str, address: str, folder: Path, keeper: int, switch: int) -> None:
         self.name = name
         self.address = address
         self.folder = folder
         self._keeper = keeper
+        self._switch = switch
 
     def command(self, *arguments: str) -> list[str]:
         """Return what runs a program on this machine, in its directory."""
@@ -57,9 +59,55 @@ class Machine:
             text=True,
         )
 
+    def hide_behind(self, router: Machine, ports: Mapping[int, int]) -> None:
+        """Move this machine into a private network, behind a router that takes over its address and forwards ports.
 
-def why_not() -> str:
-    """Return why there can be no such machines here, "" where there can."""
+        Like many routers, it does not lead connections from inside back in.
+        """
+        _inside(self._keeper, f"ip link delete eth0 && ip link add eth0 type veth peer name lan netns {router._keeper}")
+        _inside(self._keeper, "ip address add 192.168.7.2/24 dev eth0 && ip link set eth0 up")
+        _inside(self._keeper, "ip route add default via 192.168.7.1")
+        _inside(router._keeper, f"ip address flush dev eth0 && ip address add {self.address}/24 dev eth0")
+        _inside(router._keeper, "ip address add 192.168.7.1/24 dev lan && ip link set lan up")
+        _inside(router._keeper, "echo 1 > /proc/sys/net/ipv4/ip_forward")
+        forwarded = "".join(f'iifname "eth0" tcp dport {out} dnat to 192.168.7.2:{to};' for out, to in ports.items())
+        router.filter(
+            f"chain in {{ type nat hook prerouting priority -100; {forwarded} }}",
+            'chain out { type nat hook postrouting priority 100; oifname "eth0" masquerade; }',
+        )
+
+    def close_ports(self, only_to: Machine | None = None) -> None:
+        """Drop all incoming connections, and with `only_to` all outgoing ones to other machines than that."""
+        known = 'iifname "lo" accept; ct state established accept;'
+        self.filter(f"chain in {{ type filter hook input priority 0; policy drop; {known} }}")
+        if only_to is not None:
+            allowed = f'oifname "lo" accept; ip daddr {only_to.address} accept;'
+            self.filter(f"chain out {{ type filter hook output priority 0; policy drop; {allowed} }}")
+            (self.folder / "hosts").write_text(f"127.0.0.1 localhost\n{only_to.address} {only_to.name}\n")
+
+    def filter(self, *chains: str) -> None:
+        """Add chains to this machine's packet filter."""
+        rules = "table ip test {\n" + "\n".join(chains) + "\n}\n"
+        _inside(self._keeper, f"echo {shlex.quote(rules)} | nft -f -")
+
+    @contextmanager
+    def all_traffic_captured(self, file: Path) -> Iterator[None]:
+        """Write every packet between the machines into a file."""
+        inside = ["nsenter", "--target", str(self._switch), "--net", "--"]
+        command = [*inside, "tcpdump", "-i", "br0", "-B", "65536", "--immediate-mode", "-Z", "root", "-w", str(file)]
+        with subprocess.Popen(command, env=_SBIN, stderr=subprocess.PIPE, text=True) as capture:
+            try:
+                assert "listening on" in capture.stderr.readline()
+                yield
+            finally:
+                capture.terminate()
+            assert "\n0 packets dropped by kernel" in capture.communicate()[1]
+
+
+def why_not(*programs: str) -> str:
+    """Return why there can be no such machines here, or why they lack one of these programs; "" if all is there."""
+    if missing := [program for program in programs if not shutil.which(program, path=_SBIN["PATH"])]:
+        return f"{', '.join(missing)} is not installed"
     if os.getuid():
         return "network namespaces need root"
     trial = "ip link add br0 type bridge && ip link add a0 type veth peer name a1 && mount -t tmpfs none /mnt"
@@ -96,7 +144,8 @@ def machines(root: Path, names: Sequence[str]) -> Iterator[list[Machine]]:
             folder = root / name
             folder.mkdir(parents=True)
             (folder / "hosts").write_text(hosts)
-            made.append(Machine(name, f"10.77.0.{number}", folder, namespace()))
+            (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")  # Nobody answers, at once.
+            made.append(Machine(name, f"10.77.0.{number}", folder, namespace(), switch))
         for number, machine in enumerate(made, start=1):
             keeper = machine._keeper
             _inside(switch, f"ip link add port{number} type veth peer name eth0 netns {keeper}")
@@ -104,6 +153,7 @@ def machines(root: Path, names: Sequence[str]) -> Iterator[list[Machine]]:
             hidden = [other.folder for other in made if other is not machine]
             steps = [
                 f"mount --bind {shlex.quote(str(machine.folder / 'hosts'))} /etc/hosts",
+                f"mount --bind {shlex.quote(str(machine.folder / 'resolv.conf'))} /etc/resolv.conf",
                 *(f"mount -t tmpfs none {shlex.quote(str(folder))}" for folder in hidden),
                 f"ip address add {machine.address}/24 dev eth0",
                 "ip link set lo up",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,14 +27,16 @@ class Block:
     sent: tuple[tuple[str, tuple[str, ...]], ...]
 
 
-def blocks(heading: str, everybody: tuple[str, ...]) -> list[Block]:
+def blocks(heading: str, everybody: tuple[str, ...], instead: Mapping[str, str] | None = None) -> list[Block]:
     """Return the blocks under a heading that say by their first line who runs them, in order."""
     text = PAGE.read_text()
     section = re.search(rf"^#+ {re.escape(heading)}$(.*?)(?=^#|\Z)", _without_comments(text), re.MULTILINE | re.DOTALL)
     assert section, heading
     start, end = section.span(1)
-    blocks = []
-    for who, script in _BLOCK.findall(text[start:end]):
+    blocks, text = [], text[start:end]
+    for name, other in (instead or {}).items():
+        text = text.replace(f"# {name}, ", "# \0, ").replace(name, other).replace("\0", name)  # Lists stay whole.
+    for who, script in _BLOCK.findall(text):
         sent = tuple((file, _companies(to, everybody)) for file, to in _SENT.findall(script))
         blocks.append(Block(_companies(who.partition(", ")[0] if "every" in who else who, everybody), script, sent))
     return blocks

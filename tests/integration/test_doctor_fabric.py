@@ -83,14 +83,14 @@ def test_an_organisation_that_has_not_approved_an_upgrade_is_found(home: Path) -
     deployment = Deployment(
         tools, "fl", topology, place, time.monotonic() + 60, lambda: "", topology.part(["org1", "org2"])
     )
-    deployment.deploy(package("fl", "of other rules"))
+    assert deployment.propose(package("fl", "0" * 64), deployment.committed("fl").sequence + 1)
 
     told = findings(home)
 
     assert [approval.problem for approval in told["approvals"]] == [
         "Org3MSP has not approved the definition of the chaincode fl: its peers do not endorse"
     ]
-    assert "approveformyorg" in told["approvals"][0].remedy
+    assert "fabric-fl network upgrade" in told["approvals"][0].remedy
 
 
 def test_doctor_finds_missing_programs_and_taken_ports_of_a_stopped_network(

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 from fabric_programs import needs_fabric
+from other_rules import install_other_rules
 
 from fabric_fl import network
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.network import Consortium, orphans
 from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import find_program
-from fabric_fl.network.fabric import engine as fabric_engine
 from fabric_fl.network.supervision import Supervisor
 from hlf.ca import CAClient
 from hlf.gateway import connect
@@ -165,7 +165,7 @@ def test_the_doctor_finds_nothing_on_a_sound_network(folder, up):
         f"ok       {name}"
         for name in (
             *("Fabric's programs", "one version of Fabric", "disk", "certificates", "endorsement policy", "processes"),
-            *("clocks", "orderers", "heights", "approvals", "endorsement", "blob stores", "jobs"),
+            *("clocks", "orderers", "heights", "approvals", "contract", "endorsement", "blob stores", "jobs"),
         )
     ]
 
@@ -237,7 +237,7 @@ def test_a_changed_contract_is_deployed_as_the_next_sequence_and_keeps_the_ledge
     with open_session(folder / ".network" / "org1") as session:
         session.ledger.register("Hospital 1")
     before = pids(folder)
-    monkeypatch.setattr(fabric_engine, "rules_digest", lambda: "of other rules")
+    install_other_rules(monkeypatch, folder)
 
     network.up(
         network.load_consortium(folder / "network" / "consortium.yaml"), home=folder / ".network", engine="fabric"

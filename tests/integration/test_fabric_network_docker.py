@@ -19,6 +19,7 @@ import yaml
 from docker_programs import StandIn, put_on_path
 from docker_stand_in import UNSHARE
 from fabric_programs import needs_fabric
+from other_rules import install_other_rules
 
 from fabric_fl import network
 from fabric_fl.cli.support.session import open_session
@@ -27,8 +28,6 @@ from fabric_fl.network.consortium import Versions
 from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.compose import Compose
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
-from fabric_fl.network.fabric import containers
-from fabric_fl.network.fabric import engine as fabric_engine
 from fabric_fl.network.fabric.tools import Tools
 
 pytestmark = needs_fabric
@@ -105,8 +104,7 @@ def test_a_network_in_compose_comes_up_is_upgraded_restarted_and_ended(tmp_path,
         assert "listens on localhost:" in said.stdout
 
         before = pids(home)
-        monkeypatch.setattr(fabric_engine, "rules_digest", lambda: "of other rules")
-        monkeypatch.setattr(containers, "rules_digest", lambda: "0123456789abcdef0123")
+        install_other_rules(monkeypatch, tmp_path)
         network.up(consortium, home=home, engine="fabric")
         changed = {name for name, pid in pids(home).items() if pid != before[name]}
         assert changed == {"fl-org1", "fl-org2"}

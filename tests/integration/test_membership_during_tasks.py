@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from companies import FOUNDERS, MEMBER, NEWCOMER, Companies, Company, Folder
+from companies import FOUNDERS, NEWCOMER, Companies, Company, Folder
 from fabric_programs import needs_fabric
 from operators_page import example
 from task_processes import finish
@@ -33,20 +33,19 @@ SECONDS = 3
 @pytest.fixture
 def ports() -> dict[str, int]:
     """A port of this machine for each address of the page."""
-    addresses = ADDRESS.findall(example() + MEMBER)
+    addresses = ADDRESS.findall(example())
     return dict(zip(addresses, free_ports(len(addresses)), strict=True))
 
 
 @pytest.fixture
 def companies(tmp_path: Path, ports: dict[str, int]) -> Iterator[Companies]:
-    """A folder for each company, and its web server; the founders have a channel."""
+    """A folder for each company; the founders have a channel."""
     with ExitStack() as stack:
         made = Companies()
         for name in EVERYBODY:
             (tmp_path / name).mkdir()
-            made[name] = Company(name, Folder(tmp_path / name), ports[f"node.{name}.example:8080"])
+            made[name] = Company(name, Folder(tmp_path / name))
             stack.callback(made[name].shell, "fabric-fl network down --wipe", check=False)
-            stack.enter_context(made[name].serving())
             stack.callback(made[name].end_jobs)
             if name != NEWCOMER:
                 made[name].agree(here(example(), ports))

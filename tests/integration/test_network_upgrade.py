@@ -7,14 +7,14 @@ import json
 import pytest
 from fabric_programs import needs_fabric
 from fabric_protos.peer.lifecycle import lifecycle_pb2
+from other_rules import install_other_rules
 from task_processes import Network, finish, running_network, undisturbed
 
 from fabric_fl import audit
 from fabric_fl import network as networks
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.network import Consortium, devnet
+from fabric_fl.network import Consortium
 from fabric_fl.network.directory import Home
-from fabric_fl.network.fabric import engine as fabric
 from fabric_fl.network.supervision import Supervisor
 from hlf.gateway import connect
 from hlf.profile import ConnectionProfile
@@ -35,11 +35,15 @@ def test_an_upgrade_in_the_middle_of_a_task_loses_nothing_and_goes_on_when_it_is
     network.wait_until_submitted("upgraded")
     before = pids(network)
 
-    monkeypatch.setattr(devnet, "rules_digest", lambda: "of other rules")
-    monkeypatch.setattr(fabric, "rules_digest", lambda: "of other rules")
+    install_other_rules(monkeypatch, tmp_path)
+
+    def run_until_upgraded(supervisor, programs, run=Supervisor.run):
+        is_committed = any(each.name == "fl-org1" and "fl_9.0.0" in repr(each) for each in programs)
+        (interrupt if is_committed else run)(supervisor, programs)
+
     with monkeypatch.context() as interruption:
-        # on Fabric the definition is committed by then, and no process serves it
-        interruption.setattr(Supervisor, "run", interrupt)
+        # On Fabric, the definition is committed by then, and the upgrade's own process serves it.
+        interruption.setattr(Supervisor, "run", interrupt if plan.engine == "devnet" else run_until_upgraded)
         with pytest.raises(KeyboardInterrupt):
             networks.up(plan.consortium, home=network.home, engine=plan.engine)
     networks.up(plan.consortium, home=network.home, engine=plan.engine)

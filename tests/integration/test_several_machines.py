@@ -19,6 +19,7 @@ from waiting import wait_for
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.network.directory import Home
 from fabric_fl.network.supervision import Supervisor
+from fl_chaincode.release import rules_digest, version_of
 
 _WHY_NOT = why_not()
 pytestmark = [
@@ -54,7 +55,7 @@ def test_each_machine_runs_only_its_own_processes_and_holds_only_its_own_keys(fo
         member = founded[name]
         shown = member.status()
         assert [process["name"] for process in shown["processes"]] == [
-            f"{kind}-{name}" for kind in ("ca", "fl", "orderer0", "peer0")
+            f"{kind}-{name}" for kind in ("blobs", "ca", "fl", "orderer0", "peer0")
         ]
         assert [(each["name"], each["endorses"]) for each in shown["organisations"]] == [(name, True)]
         keys = member.shell("grep -rl 'PRIVATE KEY' .").stdout.splitlines()
@@ -94,7 +95,7 @@ def test_a_task_across_machines_commits_the_digests_of_devnet(
 
 def test_a_company_whose_only_peer_lost_its_disk_endorses_again_with_the_others_approval(founded: Companies) -> None:
     up = "fabric-fl network up --org $ORG"
-    ready = "peer lifecycle chaincode checkcommitreadiness -C fl -n fl -v 1.0 --sequence 2"
+    ready = f"peer lifecycle chaincode checkcommitreadiness -C fl -n fl -v {version_of(rules_digest())} --sequence 2"
     org2 = founded["org2"]
     org2.shell("fabric-fl network down; rm -r .network/fabric/peer0-org2/data")
 

@@ -1,11 +1,14 @@
 """Programs written for a released version still run: no name is removed, and no new argument is required."""
 
 import importlib
+import importlib.metadata
 import json
 
 import inventory
 import pytest
 from versions import VERSIONS
+
+from fl_chaincode.release import RELEASE, rules_digest
 
 BY_POSITION = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
 
@@ -141,3 +144,11 @@ def test_the_compatibility_check_detects_breaking_changes():
     assert list(broken("f", function, function)) == []
     assert len(list(broken("f", function, renamed))) == 3  # gone, demanded, in its place
     assert list(broken("C", whole, {"kind": "class", "members": {}, "bases": []})) == ["C.f is gone"]
+
+
+def test_changed_rules_have_a_later_release_than_the_last_released_ones():
+    released, digest = (0, 3, 0), "15550f94520454570f4840430d519188cb7107ef83afeb5be66336b775002d72"
+    now, package = (tuple(map(int, text.split("."))) for text in (RELEASE, importlib.metadata.version("fabric-fl")))
+
+    assert released <= now <= package
+    assert (now == released) == (rules_digest() == digest)

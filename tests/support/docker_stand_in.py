@@ -110,14 +110,19 @@ def up(file, _arguments):
 def start(name, service):
     if (PLACE / "still").exists():
         return None
-    program, *arguments = service.get("command") or [sys.executable, "-m", "fl_chaincode"]
+    is_shut_in = (PLACE / "mounts").exists()
+    if not service.get("command"):  # The contract's image: the network's copy of the rules in its tag stands in for it.
+        (copy,) = Path(service["working_dir"], "fabric", "contract").glob(service["image"].partition(":")[2] + "*")
+        code = {"source": str(copy), "target": "/tmp/image" if is_shut_in else str(copy), "read_only": True}
+        service = service | {"command": [sys.executable, code["target"]], "volumes": [*service["volumes"], code]}
+    program, *arguments = service["command"]
     path = shutil.which(program, path=f"{os.environ.get('FABRIC_BIN', '')}:{os.environ['PATH']}")
     # nothing of this process's environment, as in a container
     environment = {key: value.replace("$$", "$") for key, value in service["environment"].items()}
     command = [path, *arguments]
     with (PLACE / f"{name}.log").open("ab") as log:
         return subprocess.Popen(
-            [*shut_in(service), *command] if (PLACE / "mounts").exists() else command,
+            [*shut_in(service), *command] if is_shut_in else command,
             env={"PATH": "/usr/bin:/bin", **environment},
             cwd=service["working_dir"],
             stdin=subprocess.DEVNULL,

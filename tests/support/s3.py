@@ -24,7 +24,7 @@ def prepare(monkeypatch: pytest.MonkeyPatch, retries: int = 2) -> None:
     for name, value in _WITHOUT_PROFILES.items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr("s3fs.S3FileSystem.retries", retries)
-    monkeypatch.setattr("fabric_fl.blobs.remote._TIMEOUT_S", 100.0)
+    monkeypatch.setattr("fabric_fl.blobs.remote.TIMEOUT_S", 100.0)
 
 
 class S3:

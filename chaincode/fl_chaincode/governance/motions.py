@@ -18,6 +18,7 @@ from fl_chaincode.errors import FLError
 from fl_chaincode.governance import participants
 from fl_chaincode.records import (
     ADD,
+    ADMIT,
     CANCEL,
     DISMISS,
     MOTIONS,
@@ -44,7 +45,7 @@ class MotionOrder:
     `subject` is an organisation, or for ``cancel`` a task. A vote to admit an organisation to the channel, or to
     dismiss it, may have two more fields. ``"attachment"`` holds details such as the organisation's request to join, and
     must be the same in all votes. ``"signature"`` is the voter's administrator's signature on the channel configuration
-    update.
+    update. A vote to admit a guest names its ``"operator"``; a guest gets no vote by its admission.
     """
 
     request_id: str
@@ -52,6 +53,7 @@ class MotionOrder:
     subject: str
     attachment: str | None = None
     signature: str | None = None
+    operator: str | None = None
 
 
 def motion_order(what: str, text: str) -> MotionOrder:
@@ -69,6 +71,7 @@ def motion_order(what: str, text: str) -> MotionOrder:
             signature=fields.take("signature", args.text(_MAX_ATTACHMENT))
             if changes_channel and "signature" in fields
             else None,
+            operator=fields.take("operator", args.msp_id) if kind == ADMIT and "operator" in fields else None,
         )
 
 
@@ -80,8 +83,8 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
     members = access.consortium(state)
     access.check_member(members, caller.msp_id)
     stored = state.get(Motion, order.request_id)
-    about = (order.kind, order.subject, order.attachment)
-    if stored is not None and (stored.kind, stored.subject, stored.attachment) != about:
+    about = (order.kind, order.subject, order.attachment, order.operator)
+    if stored is not None and (stored.kind, stored.subject, stored.attachment, stored.operator) != about:
         raise FLError("FL-CONFLICT", f"the motion {order.request_id} is about something else")
     votes = stored.votes if stored else ()
     signatures = _with_signature(stored, caller.msp_id, order.signature)
@@ -90,7 +93,7 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
     votes = tuple(sorted((*votes, caller.msp_id)))
     carried = sum(1 for voter in votes if voter in members.organisations) >= members.majority
     against = _other_opponents(stored.against if stored else None, caller.msp_id)
-    motion = Motion(order.request_id, *about[:2], votes, carried, against, order.attachment, signatures)
+    motion = Motion(order.request_id, *about[:2], votes, carried, against, order.attachment, signatures, order.operator)
     if carried:
         _carry_out(state, members, motion)
     state.put(motion)

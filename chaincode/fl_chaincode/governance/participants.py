@@ -77,12 +77,12 @@ def register(state: Writer, caller: Caller, profile: Profile) -> Participant:
 
 
 def _add_admitted_member(state: Writer, organisation: str, request_id: str) -> None:
-    """Make an admitted organisation a member of the consortium."""
+    """Make an admitted organisation a member of the consortium, unless it is a guest."""
     motion = state.get(Motion, request_id)
     if motion is None or not motion.carried or (motion.kind, motion.subject) != (ADMIT, organisation):
         raise FLError("FL-MOTION-VOID", f"no majority has admitted {organisation} by the motion {request_id}")
     members = access.consortium(state)
-    if organisation not in members.organisations:
+    if organisation not in members.organisations and motion.operator is None:
         state.put(members.changed((*members.organisations, organisation)))
 
 

@@ -81,9 +81,10 @@ class Compose:
                 folder = str(source.parents[1])
                 self._docker.run("build", "--file", str(source), "--tag", image, folder, seconds=_IMAGE_SECONDS)
             elif "/" not in image:
+                what, folder = ("store", "deploy") if image.startswith("fabric-fl:") else ("chaincode", "chaincode")
                 raise DockerError(
-                    f"the image {image} of the chaincode is not here, and its Dockerfile is not beside the package",
-                    remedy=f"In a checkout of this version: docker build --file chaincode/Dockerfile --tag {image} .",
+                    f"the image {image} of the {what} is not here, and its Dockerfile is not beside the package",
+                    remedy=f"In a checkout of this version: docker build --file {folder}/Dockerfile --tag {image} .",
                 )
             else:
                 notify(f"Pulling the image {image}.")

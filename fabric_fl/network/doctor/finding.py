@@ -11,3 +11,8 @@ class Finding:
 
     problem: str
     remedy: str
+
+
+@dataclass(frozen=True)
+class Weakness(Finding):
+    """A finding that does not keep the network from working, and is reported as a warning."""

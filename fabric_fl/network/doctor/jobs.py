@@ -23,7 +23,7 @@ def problems(home: Home, plan: Plan) -> list[Finding]:
     from hlf.profile import ConnectionProfile
 
     findings: dict[str, Finding] = {}
-    for organisation in plan.organisations:
+    for organisation in plan.members:
         folder = home.organisation(organisation.name)
         with suppress(FabricFLError, OSError):  # other checks report a missing profile and a peer that is down
             profile = ConnectionProfile.load(folder)

@@ -16,16 +16,18 @@ from contextlib import suppress
 from fabric_protos.common import ledger_pb2
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.store_access import Location, StoreAccess
 from fabric_fl.network.consortium import Organisation
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.doctor.stores import NO_BLOB
+from fabric_fl.network.fabric.configupdate import guests_of
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.readiness import committed_definition
-from hlf.gateway.peer import query_peer
+from hlf.gateway.peer import channel_config, query_peer
 from hlf.osutil import http_client
 from hlf.profile import ConnectionProfile
 
@@ -55,8 +57,7 @@ def check_approvals(approvals: Mapping[str, bool], chaincode: str) -> list[Findi
     return [
         Finding(
             f"{msp_id} has not approved the definition of the chaincode {chaincode}: its peers do not endorse",
-            "Its administrator runs `peer lifecycle chaincode install` and `approveformyorg`; "
-            "`fabric-fl network up` does both.",
+            "Its administrator installs the channel's release of fabric-fl, and runs `fabric-fl network upgrade`.",
         )
         for msp_id, approved in approvals.items()
         if not approved
@@ -163,8 +164,14 @@ def heights(home: Home, plan: Plan) -> dict[str, int]:
 
 
 def approvals(home: Home, plan: Plan) -> dict[str, bool]:
-    """Return, by MSP ID, whether each organisation has approved the committed chaincode definition."""
-    return committed_definition(home, plan)[1]
+    """Return, by MSP ID, whether each organisation has approved the committed chaincode definition. Guests never do."""
+    approved, guests = committed_definition(home, plan)[1], []
+    if plan.here and not all(approved.values()):
+        with suppress(FabricFLError):
+            guests = guests_of(
+                channel_config(ConnectionProfile.load(home.organisation(plan.organisations[0].name))).config
+            )
+    return {msp_id: has_approved for msp_id, has_approved in approved.items() if msp_id not in guests}
 
 
 def orderers(home: Home, plan: Plan) -> dict[str, dict[str, float]]:
@@ -181,14 +188,24 @@ def clocks(home: Home, plan: Plan) -> dict[str, datetime.datetime]:
     Servers that do not answer are omitted.
     """
     servers: dict[str, tuple[str, ssl.SSLContext | None]] = {}
+    access = None
+    with suppress(FabricFLError, OSError, IndexError):  # Other checks find a missing profile.
+        access = StoreAccess(ConnectionProfile.load(home.organisation(plan.members[0].name)).participant)
     for organisation in plan.consortium.organisations:
         if organisation in plan.organisations:
             with suppress(FabricFLError, OSError):
                 authority = ConnectionProfile.load(home.organisation(organisation.name)).authority
                 context = ssl.create_default_context(cadata=(authority.tls_ca_certs or b"").decode())
                 servers[f"{organisation.name}'s CA"] = f"{authority.url}/cainfo", context
-        elif organisation.blobs and organisation.blobs.startswith(("http://", "https://")):
-            servers[f"{organisation.name}'s blob server"] = f"{organisation.blobs.rstrip('/')}/{NO_BLOB}", None
+        else:
+            store = (
+                access.locate(organisation.msp_id, organisation.blobs)
+                if access
+                else Location(organisation.msp_id, organisation.blobs or "")
+            )
+            if store is not None and store.url.startswith(("http://", "https://")):
+                url = f"{store.url.rstrip('/')}/{NO_BLOB}"
+                servers[f"{organisation.name}'s blob server"] = url, access.tls(store) if access else None
     with ThreadPoolExecutor(max(1, len(servers))) as pool:
         leads = dict(zip(servers, pool.map(lambda server: _clock_offset(*server), servers.values()), strict=True))
     now = datetime.datetime.now(datetime.UTC)

@@ -9,27 +9,31 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from fabric_fl._store_urls import GUEST_URL
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network import readiness
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
-from fabric_fl.network.doctor.finding import Finding
+from fabric_fl.network.doctor.finding import Finding, Weakness
 from fabric_fl.network.engine import CLIENT_PROGRAMS, FABRIC_PROGRAMS
+from fabric_fl.network.fabric.contract_status import contract_status
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import assign_ports
 from fabric_fl.network.plan import Plan, load
 from fabric_fl.network.runner import Runner, runner_of
+from fabric_fl.network.store.served import published_url, served_stores
 from hlf.osutil.ports import is_free
 from hlf.profile import ConnectionProfile, ParticipantFile
 
 
 @dataclass(frozen=True)
 class Check:
-    """The name of a check, and the problems that it found."""
+    """The name of a check, the problems that it found, and its warnings, which do not keep the network from working."""
 
     name: str
     findings: tuple[Finding, ...]
+    warnings: tuple[Finding, ...] = ()
 
 
 def examine(home: str | Path = ".network") -> Iterator[Check]:
@@ -41,15 +45,15 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
     place = Home.at(home)
     plan = load(place)
     consortium = plan.consortium
+    if plan.guests:
+        yield from _examine_guest(place, plan)
+        return
     if plan.engine == "fabric":
         needed = CLIENT_PROGRAMS if plan.runtime == "docker" else FABRIC_PROGRAMS
         yield _run_check("Fabric's programs", lambda: programs.check_installed(os.environ, needed, place))
         yield _run_check("one version of Fabric", lambda: programs.check_versions(os.environ, place))
     yield _run_check("disk", lambda: _check_disks(place, plan))
-    now = datetime.datetime.now(datetime.UTC)
-    yield _run_check(
-        "certificates", lambda: certificates.check_certificates(place.root, now, place.command("network", "renew"))
-    )
+    yield _run_check("certificates", lambda: _check_certificates(place))
     yield _run_check("endorsement policy", lambda: policy.check_policy(consortium))
     if plan.runtime == "docker":
         docker = _run_check("Docker", lambda: programs.check_docker(os.environ))
@@ -71,6 +75,8 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
     yield _run_check("heights", lambda: ledger.check_heights(heights))
     approvals = ledger.approvals(place, plan)
     yield _run_check("approvals", lambda: ledger.check_approvals(approvals, consortium.chaincode))
+    if plan.engine == "fabric" and approvals:
+        yield _run_check("contract", lambda: _check_contract(place))
     others = [
         each for each in consortium.organisations if each not in plan.organisations and approvals.get(each.msp_id)
     ]
@@ -79,6 +85,33 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
     )
     yield _run_check("blob stores", lambda: _check_stores(place, plan))
     yield _run_check("jobs", lambda: jobs.problems(place, plan))
+
+
+def _examine_guest(place: Home, plan: Plan) -> Iterator[Check]:
+    """Run the checks that apply to a guest, which has no process of its own."""
+    yield _run_check("disk", lambda: _check_disks(place, plan))
+    yield _run_check("certificates", lambda: _check_certificates(place))
+    remedy = "Check the connection and `https_proxy`, and ask your operator to run `fabric-fl doctor`."
+    problems = filter(None, readiness.probe(place, plan).values())
+    yield Check(
+        "your operator",
+        tuple(Finding(f"no proposal is endorsed through its peer: {each}", remedy) for each in problems),
+    )
+    yield _run_check("blob stores", lambda: _check_stores(place, plan))
+    yield _run_check("jobs", lambda: jobs.problems(place, plan))
+
+
+def _check_certificates(place: Home) -> list[Finding]:
+    now = datetime.datetime.now(datetime.UTC)
+    return certificates.check_certificates(place.root, now, place.command("network", "renew"))
+
+
+def _check_contract(place: Home) -> list[Finding]:
+    """Return a warning if the channel runs another contract than the installed one."""
+    with suppress(FabricFLError):  # Other checks find a peer that does not answer.
+        if (status := contract_status(place.root)) is not None and status.advice:
+            return [Weakness("the installed contract is not the one that runs", status.advice)]
+    return []
 
 
 def _check_disks(place: Home, plan: Plan) -> list[Finding]:
@@ -91,19 +124,27 @@ def _check_disks(place: Home, plan: Plan) -> list[Finding]:
 
 
 def _check_stores(place: Home, plan: Plan) -> list[Finding]:
-    """Return a finding for each member's blob store that is not configured on this machine or does not respond."""
+    """Return a finding for each member's blob store that is unknown here, does not respond, or is open to strangers."""
     participants = _local_participant_files(place, plan)
-    members = [organisation.msp_id for organisation in plan.consortium.organisations]
-    return [
+    members = [member.msp_id for member in plan.consortium.members]
+    findings = [
         *stores.check_store_list(participants, members, place),
         *stores.check_stores_respond(participants, members, place),
     ]
+    served = {store.url: store for store in served_stores(plan, place)}
+    behind_nat = {url: store.local_url for url, store in served.items() if store.local_url != url}
+    for file, settings in participants.items():
+        url = published_url(plan, place, file.parent.name)
+        if url is not None and not GUEST_URL.fullmatch(url):  # A guest writes where the others read.
+            findings += stores.check_published(settings, url, behind_nat.get(url), is_served=url in served)
+        findings += stores.check_encryption(settings, url)
+    return list(dict.fromkeys(findings))
 
 
 def _local_participant_files(place: Home, plan: Plan) -> dict[Path, ParticipantFile]:
     """Return the settings of each local organisation, by the path of its participant.json."""
     participants = {}
-    for organisation in plan.organisations:
+    for organisation in plan.members:
         folder = place.organisation(organisation.name)
         with suppress(FabricFLError):  # another check finds a missing profile
             participants[folder / "participant.json"] = ConnectionProfile.load(folder).participant
@@ -147,4 +188,9 @@ def check_processes(place: Home, supervisor: Runner) -> list[Finding]:
 
 def _run_check(name: str, find: Callable[[], list[Finding]]) -> Check:
     """Run one diagnostic function, and return its findings as a named `Check`."""
-    return Check(name, tuple(find()))
+    found = find()
+    return Check(
+        name,
+        tuple(each for each in found if not isinstance(each, Weakness)),
+        tuple(each for each in found if isinstance(each, Weakness)),
+    )

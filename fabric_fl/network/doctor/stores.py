@@ -1,24 +1,41 @@
-"""Check that the organisations on this machine can read all members' blob stores."""
+"""Check that all members' blob stores can be read from here, and that only members can read this machine's."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import hashlib
+import ssl
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
 
-from fabric_fl.blobs import BlobMissingError, BlobStore, BlobStoreError
-from fabric_fl.jobs.stores import store_of
+from fabric_fl.blobs import BlobMissingError, BlobRefusedError, BlobStore, BlobStoreError
+from fabric_fl.blobs.drivers import driver_of
+from fabric_fl.blobs.store import SERVER_OPTIONS
+from fabric_fl.jobs.stores import NamedStores, own_store, store_of
 from fabric_fl.network.directory import Home, shown
-from fabric_fl.network.doctor.finding import Finding
+from fabric_fl.network.doctor.finding import Finding, Weakness
+from hlf.osutil.http_client import is_loopback
 from hlf.profile import ParticipantFile
 
 NO_BLOB = "0" * 64
 """A digest that no blob has, used to probe whether a store responds."""
+_SAMPLE = b"`fabric-fl doctor` reads this blob through the store's published address.\n"
+_SAMPLE_DIGEST = hashlib.sha256(_SAMPLE).hexdigest()
 _MAX_THREADS = 16
+_SERVE = "`fabric-fl store move` serves it to members only, over TLS."
+_ASK = "Ask another member to run `fabric-fl doctor`."
+_ANONYMOUS: Mapping[str, Mapping[str, Any]] = {
+    "s3fs": {"anon": True},
+    "gcsfs": {"token": "anon"},
+    "adlfs": {"anon": True},
+}
 
 
 def check_store_list(participants: Mapping[Path, ParticipantFile], members: Sequence[str], home: Home) -> list[Finding]:
-    """Find members whose blob store is missing from a local organisation's participant.json.
+    """Find members whose blob store neither a local organisation's participant.json nor the ledger names.
 
     Args:
         participants: Settings of each local organisation, by the path of its participant.json.
@@ -28,12 +45,13 @@ def check_store_list(participants: Mapping[Path, ParticipantFile], members: Sequ
     return [
         Finding(
             f"{shown(file)} names no blob store of {member}: your organisation cannot read its updates",
-            f"{home.command('network', 'up')} adds it, if network/consortium.yaml says where it is (`blobs`). Or write "
-            "it into `stores` of that file.",
+            f"{member} can publish one with `fabric-fl store move`. Or {home.command('network', 'up')} adds it, if "
+            "network/consortium.yaml says where it is (`blobs`). Or write it into `stores` of that file.",
         )
         for file, settings in participants.items()
+        for known in [NamedStores(settings)]
         for member in members
-        if member not in {settings.msp_id, *settings.stores}
+        if member not in {settings.msp_id, *settings.stores} and member not in known
     ]
 
 
@@ -51,23 +69,97 @@ def check_stores_respond(
 
     def ask(file: Path, settings: ParticipantFile, member: str) -> Finding | None:
         """Probe one member's blob store, and return a finding if it cannot be reached."""
-        place = Path(settings.place_of(member))
+        place = Path(settings.store if member == settings.msp_id else settings.stores.get(member, ""))
         if place.is_relative_to(home.root) and not place.exists():
             return None
         try:
             _probe_blob_store(store_of(settings, member))
+        except KeyError:  # `check_store_list` reports it.
+            return None
         except BlobStoreError as error:
             return Finding(f"{shown(file)}, the blob store of {member}: {error.message}", error.remedy)
         return None
 
-    questions = [
-        (file, settings, member)
-        for file, settings in participants.items()
-        for member in members
-        if member in {settings.msp_id, *settings.stores}
-    ]
+    questions = [(file, settings, member) for file, settings in participants.items() for member in members]
     with ThreadPoolExecutor(_MAX_THREADS) as pool:
         return [finding for finding in pool.map(lambda question: ask(*question), questions) if finding is not None]
+
+
+def check_published(
+    settings: ParticipantFile, url: str, local_url: str | None, *, is_served: bool = True
+) -> Iterator[Finding]:
+    """Put a small blob into an organisation's store, and read it at the published address, as a member and a stranger.
+
+    Args:
+        settings: The organisation's participant.json.
+        url: The address from which the others read its store.
+        local_url: If the store runs here behind NAT, its address on this machine; otherwise None.
+        is_served: Whether `fabric-fl store serve` answers at `url`, and not a web server with its own rules.
+    """
+    try:
+        if not (own := own_store(settings)).has(_SAMPLE_DIGEST):
+            own.put(_SAMPLE)
+        try:
+            _read_sample(store_of(settings, settings.msp_id, url))
+        except BlobStoreError as error:
+            if local_url is None:
+                raise
+            _read_sample(store_of(settings, settings.msp_id, local_url))
+            yield Weakness(
+                f"your store works, but this machine cannot try its published address: {error.message}",
+                f"Behind NAT, that is usual. {_ASK}",
+            )
+        else:
+            if _can_stranger_read(url, settings.store_options.get(settings.msp_id, {})):
+                problem = f"anyone who reaches {url} can read {settings.msp_id}'s updates there, without being a member"
+                yield Weakness(problem, "Close the bucket to the public." if driver_of(url) else _SERVE)
+    except BlobStoreError as error:
+        if isinstance(error, BlobRefusedError) and not is_served and not driver_of(url):
+            yield Weakness(f"your web server does not admit this machine, so it was not tried: {error.message}", _ASK)
+            return
+        yield Finding(
+            f"the others cannot read {settings.msp_id}'s blobs at its store's published address: {error.message}",
+            f"Check that the server at {url} runs, and serves {settings.store}. "
+            "`fabric-fl store move` changes the address.",
+        )
+
+
+def check_encryption(settings: ParticipantFile, published: str | None) -> Iterator[Finding]:
+    """Yield a warning for each store, the organisation's own included, from which blobs travel unencrypted."""
+    stores = NamedStores(settings)
+    for msp_id, url in {settings.msp_id: published or "", **{each: stores.url_of(each) for each in stores}}.items():
+        server = urlsplit(
+            str(settings.store_options.get(msp_id, {}).get("endpoint_url", url)) if driver_of(url) else url
+        )
+        if server.scheme in ("http", "ftp") and not is_loopback(server.hostname or ""):
+            yield Weakness(
+                f"the store of {msp_id} is not encrypted: anyone on the way to {server.hostname} can read its blobs",
+                "Use an https:// endpoint." if driver_of(url) else f"At {msp_id}, {_SERVE}",
+            )
+
+
+def _read_sample(store: BlobStore) -> None:
+    with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:  # `read` could answer from the local cache.
+        BlobStore(folder).copy_from(store, _SAMPLE_DIGEST, len(_SAMPLE), durable=False)
+
+
+def _can_stranger_read(url: str, options: Mapping[str, Any]) -> bool:
+    def trusting() -> ssl.SSLContext:
+        """Return a context like that of a stranger, who does not care whose server it is."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        return context
+
+    driver = driver_of(url)
+    anonymous = (
+        {**{name: options[name] for name in SERVER_OPTIONS if name in options}, **_ANONYMOUS[driver.package]}
+        if driver
+        else {}
+    )
+    try:
+        return BlobStore(url, tls=trusting, **anonymous).has(_SAMPLE_DIGEST)
+    except BlobStoreError:
+        return False
 
 
 def _probe_blob_store(store: BlobStore) -> None:

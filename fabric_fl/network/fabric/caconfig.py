@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import yaml
 
-from fabric_fl.network.fabric.topology import Authority, listen_host, names_of
+from fabric_fl.network.fabric.topology import Authority
 
 REGISTRAR = "registrar"
+TLS_CERTIFICATE = "tls-cert.pem"
+"""The CA's own TLS certificate, of which it makes a new one at its start if the file is missing."""
 CERTIFICATE_HOURS = 8760  # a year, Fabric CA's own default
 
 
@@ -19,8 +21,8 @@ def render(authority: Authority, secret: str) -> str:
     """
     return yaml.safe_dump(
         {
-            "port": authority.address.port,
-            "address": listen_host(authority.address),
+            "port": authority.listen.port,
+            "address": authority.listen.host,
             # no certificate is named: the CA issues its own for the hosts of csr
             "tls": {"enabled": True},
             "ca": {"name": authority.name},
@@ -57,7 +59,7 @@ def render(authority: Authority, secret: str) -> str:
             "csr": {
                 "cn": authority.name,
                 "names": [{"O": authority.organisation}],
-                "hosts": list(names_of(authority.address)),
+                "hosts": list(authority.hosts),
                 "ca": {"expiry": "131400h", "pathlength": 0},
             },
             # a wrong secret locks an identity out instead of being tried for ever

@@ -15,12 +15,14 @@ from fabric_protos.common import common_pb2
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.proxy import proxy_environment
 from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
 
 _STALLED_SECONDS = 90.0  # longer than a peer waits for private data that a block names and nobody has any more
 _SECONDS_PER_BLOCK = 1.0  # generous: a peer on a busy machine fetched 15 blocks a second
 _NOT_A_MEMBER_YET = "access denied"
+_UPDATE_SECONDS = 60.0
 _REPORT_SECONDS = 10.0
 _PAUSE_SECONDS = 0.2
 
@@ -176,10 +178,41 @@ class ChannelJoiner:
         return int(match.group(1)) if match else 0, answer
 
 
+def submit_config_update(
+    tools: Tools,
+    home: Home,
+    peer: Peer,
+    topology: Topology,
+    channel: str,
+    transaction: bytes,
+    is_done: Callable[[], bool] = lambda: False,
+) -> None:
+    """Sign a configuration update as the administrator of a peer's organisation, and send it to the orderers in turn.
+
+    `is_done` tells before each attempt whether the update is no longer needed.
+
+    Raises:
+        NotReadyError: No orderer accepted it in time.
+    """
+    orderers = itertools.cycle(topology.orderers)
+    with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
+        path = Path(folder) / "change.tx"
+        path.write_bytes(transaction)
+
+        def submit() -> str:
+            if is_done():
+                return ""
+            arguments = orderer_arguments(next(orderers), topology, Layout.of(home))
+            update = ("channel", "update", "-f", path, "-c", channel)
+            return tools.run("peer", *update, *arguments, environment=admin_environment(home, peer))
+
+        retry_until(submit, time.monotonic() + _UPDATE_SECONDS, lambda: "")
+
+
 def orderer_arguments(orderer: Orderer, topology: Topology, layout: Layout) -> list[str | Path]:
     """Return the command-line arguments that point Fabric's `peer` program at an orderer, over TLS."""
     root = layout.ca_certificate(topology.authority(orderer.organisation).name)
-    return ["-o", str(orderer.address), "--tls", "--cafile", root]
+    return ["-o", str(orderer.local), "--tls", "--cafile", root]
 
 
 def admin_environment(home: Home, peer: Peer) -> dict[str, str]:
@@ -190,7 +223,8 @@ def admin_environment(home: Home, peer: Peer) -> dict[str, str]:
         "FABRIC_LOGGING_SPEC": "error",
         "CORE_PEER_LOCALMSPID": peer.msp_id,
         "CORE_PEER_MSPCONFIGPATH": str(folder / "admin" / "msp"),
-        "CORE_PEER_ADDRESS": str(peer.address),
+        "CORE_PEER_ADDRESS": str(peer.local),
         "CORE_PEER_TLS_ENABLED": "true",
         "CORE_PEER_TLS_ROOTCERT_FILE": str(folder / "tls" / "ca.pem"),
+        **proxy_environment(Layout.of(home)),
     }

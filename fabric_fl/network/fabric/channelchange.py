@@ -14,7 +14,7 @@ from fabric_fl.network.fabric.configupdate import config_of, update
 from fabric_fl.network.fabric.enrolment import Enrolment, authority_of, enrol_all
 from fabric_fl.network.fabric.genesis import make_genesis
 from fabric_fl.network.fabric.open_network import open_network
-from fabric_fl.network.fabric.topology import names_of
+from fabric_fl.network.fabric.topology import Orderer
 from hlf.ca import CAClient
 
 
@@ -72,11 +72,11 @@ class ChannelChange:
             path = Path(folder) / "described.block"
             make_genesis(self._tools, self._plan.consortium, self._topology, self._layout, path)
             described = config_of(path.read_bytes())
-        return self._build_config_update(configupdate.admit(self._msp_id(organisation), described))
+        return self._change_members(configupdate.admit(self._msp_id(organisation), described))
 
     def dismiss(self, organisation: str) -> bytes:
         """Return an unsigned channel update that removes an organisation from the channel."""
-        return self._build_config_update(configupdate.dismiss(self._msp_id(organisation)))
+        return self._change_members(configupdate.dismiss(self._msp_id(organisation)))
 
     def renew_orderer(self, name: str) -> bytes:
         """Issue an orderer a new TLS certificate as `tls.new`, and return the unsigned channel update that adopts it.
@@ -85,17 +85,41 @@ class ChannelChange:
             CAError: The CA refused.
             NetworkError: There is no such orderer here.
         """
-        known = {orderer.name: orderer for orderer in self._topology.orderers}
-        orderer = known.get(name)
-        if orderer is None or (self._plan.here and orderer.organisation not in self._plan.here):
-            raise NetworkError(f"the orderer {name} is not run here: known are {', '.join(known)}")
+        orderer = self._own_orderer(name)
         fresh = self._layout.node(name) / "tls.new"
-        wanted = Enrolment(name, "orderer", tls=fresh, hosts=names_of(orderer.address))
+        wanted = Enrolment(name, "orderer", tls=fresh, hosts=orderer.hosts)
         enrol_all(self._topology.authority(orderer.organisation), [wanted], self._layout)
         certificate = (fresh / "server.crt").read_bytes()
         return self._build_config_update(
             configupdate.renew_orderer(orderer.address.host, orderer.address.port, certificate)
         )
+
+    def move_orderer(self, name: str) -> bytes:
+        """Return the unsigned channel update that adopts the address which consortium.yaml now gives an orderer.
+
+        Raises:
+            NetworkError: There is no such orderer here, or it has not moved.
+        """
+        orderer = self._own_orderer(name)
+        if not orderer.former:
+            raise NetworkError(
+                f"{name} has not moved from {orderer.address}",
+                remedy=f"Change its address in network/consortium.yaml, and run {self._home.command('network', 'up')}.",
+            )
+        certificate = (self._layout.node(name) / "tls" / "server.crt").read_bytes()
+        return self._build_config_update(
+            configupdate.move_orderer(orderer.msp_id, orderer.former, orderer.address, certificate)
+        )
+
+    def _own_orderer(self, name: str) -> Orderer:
+        known = {orderer.name: orderer for orderer in self._topology.orderers}
+        orderer = known.get(name)
+        if orderer is None or (self._plan.here and orderer.organisation not in self._plan.here):
+            raise NetworkError(f"the orderer {name} is not run here: known are {', '.join(known)}")
+        return orderer
+
+    def _change_members(self, change: configupdate.Change) -> bytes:
+        return self._build_config_update(configupdate.keeping_guests_out(change, self._plan.consortium.endorsement))
 
     def _build_config_update(self, change: configupdate.Change) -> bytes:
         """Apply a change to the channel's current configuration, and return the unsigned update transaction."""
@@ -119,4 +143,7 @@ class ChannelChange:
         for authority in self._topology.authorities:
             if authority.organisation == organisation:
                 return authority.msp_id
+        for guest in self._plan.consortium.guests:
+            if guest.name == organisation:
+                return guest.msp_id
         raise NetworkError(f"{organisation} is not in consortium.yaml")

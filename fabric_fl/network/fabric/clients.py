@@ -29,7 +29,7 @@ def write_folders(consortium: Consortium, topology: Topology, home: Home, own: S
         orderers = [
             Server(
                 orderer.name,
-                str(orderer.address),
+                str(orderer.local),
                 layout.ca_certificate(topology.authority(orderer.organisation).name).read_bytes(),
             )
             for orderer in sorted(topology.orderers, key=lambda each: each.organisation != name)
@@ -46,6 +46,6 @@ def _member_connection_details(organisation: str, topology: Topology, layout: La
     return Member(
         organisation,
         authority.msp_id,
-        tuple(Server(peer.name, str(peer.address), root) for peer in topology.peers_of(organisation)),
-        Authority(authority.name, str(authority.address), root, registrar),
+        tuple(Server(peer.name, str(peer.local), root) for peer in topology.peers_of(organisation)),
+        Authority(authority.name, str(authority.local), root, registrar),
     )

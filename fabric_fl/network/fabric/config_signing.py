@@ -9,10 +9,8 @@ from __future__ import annotations
 import base64
 import binascii
 import dataclasses
-import itertools
 import shutil
 import tempfile
-import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -20,21 +18,18 @@ from typing import Any
 from fabric_protos.common import common_pb2, configtx_pb2
 from google.protobuf.message import DecodeError
 
-from fabric_fl.network.consortium import Organisation
+from fabric_fl.network.consortium import Address, Guest, Organisation
 from fabric_fl.network.fabric import bootstrap_bundle, configupdate
-from fabric_fl.network.fabric.channel import admin_environment, orderer_arguments
+from fabric_fl.network.fabric.channel import admin_environment, submit_config_update
 from fabric_fl.network.fabric.genesis import make_genesis
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.open_network import open_network
-from fabric_fl.network.fabric.tools import retry_until
-from fabric_fl.network.fabric.topology import Topology, load_topology
+from fabric_fl.network.fabric.topology import Peer, Topology, load_topology
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.configvalidator import ConfigUpdateRefused, apply_update
 from hlf.channel.signaturecache import SignatureCache
 from hlf.identity import Identity, InvalidIdentity, SigningIdentity
 from hlf.protoutil import signature_header
-
-_SECONDS = 60.0
 
 
 class ChannelMembers:
@@ -57,10 +52,10 @@ class ChannelMembers:
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             path = Path(folder) / "config.block"
             arguments = ("channel", "fetch", "config", path, "-c", self._channel)
-            self._network.tools.run("peer", *arguments, environment=self._admin_environment)
+            self._network.tools.run("peer", *arguments, environment=admin_environment(self._network.home, self._peer))
             return ChannelConfig.from_block(common_pb2.Block.FromString(path.read_bytes()))
 
-    def admission(self, now: ChannelConfig, newcomer: Organisation, root: str) -> bytes:
+    def admission(self, now: ChannelConfig, newcomer: Organisation | Guest, root: str) -> bytes:
         """Return the serialised channel configuration update that adds a newcomer, as configtxgen defines it.
 
         Args:
@@ -72,6 +67,10 @@ class ChannelMembers:
             ExchangeError: `root` is not a CA certificate.
         """
         network = self._network
+        admit = configupdate.admit
+        if isinstance(newcomer, Guest):  # configtxgen needs a peer, which `admit_guest` removes again.
+            nowhere, admit = Address("localhost", 1), configupdate.admit_guest
+            newcomer = Organisation(newcomer.name, newcomer.msp_id, (nowhere,), nowhere, nowhere)
         consortium = network.plan.consortium
         grown = dataclasses.replace(consortium, organisations=(*consortium.organisations, newcomer))
         # work in a copy, so that a declined request leaves no files behind
@@ -83,7 +82,7 @@ class ChannelMembers:
             path = layout.root / "described.block"
             make_genesis(network.tools, grown, topology, layout, path)
             described = configupdate.config_of(path.read_bytes())
-        return self._compute_config_update(now, configupdate.admit(newcomer.msp_id, described))
+        return self._compute_config_update(now, admit(newcomer.msp_id, described))
 
     def dismissal(self, now: ChannelConfig, msp_id: str) -> bytes:
         """Return the serialised channel configuration update that removes a member.
@@ -94,7 +93,8 @@ class ChannelMembers:
         return self._compute_config_update(now, configupdate.dismiss(msp_id))
 
     def _compute_config_update(self, now: ChannelConfig, change: configupdate.Change) -> bytes:
-        """Return the serialised `ConfigUpdate` that applies a change to the channel's current configuration."""
+        """Return the serialised `ConfigUpdate` that applies a change of members to the current configuration."""
+        change = configupdate.keeping_guests_out(change, self._network.plan.consortium.endorsement)
         return configupdate.difference(self._channel, now.config, configupdate.with_change(now.config, change))
 
     def send(self, now: ChannelConfig, change: bytes, signatures: Mapping[str, str]) -> bool:
@@ -102,26 +102,18 @@ class ChannelMembers:
         signed = signed_update(now, change, signatures)
         if signed is None:
             return False
-        orderers = itertools.cycle(self._network.topology.orderers)
-        with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
-            path = Path(folder) / "change.tx"
-            path.write_bytes(configupdate.transaction(self._channel, signed))
-
-            def submit() -> str:
-                if self.current_config().config.sequence > now.config.sequence:  # another member was faster
-                    return ""
-                arguments = orderer_arguments(next(orderers), self._network.topology, self._network.layout)
-                update = ("channel", "update", "-f", path, "-c", self._channel)
-                return self._network.tools.run("peer", *update, *arguments, environment=self._admin_environment)
-
-            retry_until(submit, time.monotonic() + _SECONDS, lambda: "")
+        network = self._network
+        submit_config_update(
+            *(network.tools, network.home, self._peer, network.topology, self._channel),
+            configupdate.transaction(self._channel, signed),
+            is_done=lambda: self.current_config().config.sequence > now.config.sequence,  # another member was faster
+        )
         return True
 
     @property
-    def _admin_environment(self) -> dict[str, str]:
-        """The environment variables with which the `peer` program acts as this member's administrator."""
-        own = self._network.plan.organisations[0].name
-        return admin_environment(self._network.home, self._network.topology.peers_of(own)[0])
+    def _peer(self) -> Peer:
+        """The first peer of this member, as whose administrator it acts."""
+        return self._network.topology.peers_of(self._network.plan.organisations[0].name)[0]
 
 
 def signed_update(

@@ -1,4 +1,4 @@
-"""Compute channel configuration updates: admit or remove a member, revoke or renew certificates.
+"""Compute channel configuration updates: admit or remove a member, move a node, revoke or renew certificates.
 
 `with_change` makes a change in the configuration itself. `update` writes the difference in the form that
 `peer channel signconfigtx` and `update` take.
@@ -9,21 +9,26 @@ References:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 
-from fabric_protos.common import common_pb2, configtx_pb2
+from fabric_protos.common import common_pb2, configtx_pb2, policies_pb2
+from fabric_protos.common import configuration_pb2 as channel_pb2
 from fabric_protos.msp import msp_config_pb2
 from fabric_protos.orderer import configuration_pb2 as orderer_pb2
 from fabric_protos.orderer.etcdraft import configuration_pb2
+from fabric_protos.peer import configuration_pb2 as peer_pb2
 from google.protobuf.message import DecodeError
 
+from fabric_fl.network.consortium import Address
 from fabric_fl.network.errors import NetworkError
 from fabric_fl.reporting.motions import orderers_first
+from hlf import policydsl
 from hlf.channel.configdelta import compute_update
 
 Change = Callable[[configtx_pb2.Config], None]
 _MEMBERS, _ORDERING = "Application", "Orderer"
+_ENDORSEMENT = "Endorsement"
 
 
 def config_of(block: bytes) -> configtx_pb2.Config:
@@ -93,6 +98,68 @@ def admit(msp_id: str, described: configtx_pb2.Config) -> Change:
     return change
 
 
+def admit_guest(msp_id: str, described: configtx_pb2.Config) -> Change:
+    """Return a function like `admit` for a guest, which gets no anchor peer and no policy for endorsements.
+
+    Its own administrator can change its certificates, and nothing else.
+    """
+
+    def change(config: configtx_pb2.Config) -> None:
+        admit(msp_id, described)(config)
+        group = config.channel_group.groups[_MEMBERS].groups[msp_id]
+        del group.values["AnchorPeers"], group.policies[_ENDORSEMENT]
+        for element in (group, *group.policies.values()):
+            element.mod_policy = f"/Channel/{_MEMBERS}/Admins"
+
+    return change
+
+
+def guests_of(config: configtx_pb2.Config) -> list[str]:
+    """Return the members of a channel that have no policy for endorsements."""
+    members = config.channel_group.groups[_MEMBERS].groups
+    return sorted(msp_id for msp_id in members if _ENDORSEMENT not in members[msp_id].policies)
+
+
+def keeping_guests_out(change: Change, endorsement: str) -> Change:
+    """Return a function that changes the members, and then lets only those with peers count in the majorities.
+
+    Fabric's implicit policies, such as MAJORITY Endorsement, count every member. So while a channel has guests, these
+    policies name the other members instead. A policy that names members by hand stays.
+
+    Args:
+        change: Admits or dismisses a member.
+        endorsement: `endorsement` of consortium.yaml.
+    """
+    rules = {"Admins": ("majority", "Admins"), "LifecycleEndorsement": ("majority", _ENDORSEMENT)}
+    rules |= {_ENDORSEMENT: (endorsement, _ENDORSEMENT)} if endorsement in ("majority", "all", "any") else {}
+
+    def both(config: configtx_pb2.Config) -> None:
+        policies = config.channel_group.groups[_MEMBERS].policies
+        ours = {name: rule for name, rule in rules.items() if policies[name].policy == _majority_policy(config, *rule)}
+        for name in (name for name in policies if policies[name].policy.type == policies_pb2.Policy.IMPLICIT_META):
+            meta = policies_pb2.ImplicitMetaPolicy.FromString(policies[name].policy.value)
+            if meta.sub_policy in ("Admins", _ENDORSEMENT):
+                ours[name] = (policies_pb2.ImplicitMetaPolicy.Rule.Name(meta.rule).lower(), meta.sub_policy)
+        change(config)
+        for name, rule in ours.items():
+            policies[name].policy.CopyFrom(_majority_policy(config, *rule))
+
+    return both
+
+
+def _majority_policy(config: configtx_pb2.Config, rule: str, sub_policy: str) -> policies_pb2.Policy:
+    """Return the policy that needs a majority, all or any of the members that are not guests."""
+    guests = guests_of(config)
+    if not guests:
+        meta = policies_pb2.ImplicitMetaPolicy(sub_policy=sub_policy, rule=rule.upper())
+        return policies_pb2.Policy(type=policies_pb2.Policy.IMPLICIT_META, value=meta.SerializeToString())
+    role = "peer" if sub_policy == _ENDORSEMENT else "admin"
+    named = [f"'{each}.{role}'" for each in sorted(config.channel_group.groups[_MEMBERS].groups) if each not in guests]
+    needed = {"majority": len(named) // 2 + 1, "all": len(named), "any": 1}[rule]
+    signatures = policydsl.parse(f"OutOf({needed}, {', '.join(named)})")
+    return policies_pb2.Policy(type=policies_pb2.Policy.SIGNATURE, value=signatures.SerializeToString())
+
+
 def runs_orderers(config: configtx_pb2.Config, msp_id: str) -> bool:
     """Return whether an organisation runs orderers of the channel."""
     return msp_id in config.channel_group.groups[_ORDERING].groups
@@ -134,6 +201,37 @@ def renew_orderer(host: str, port: int, certificate: bytes) -> Change:
                 raise NetworkError(f"no orderer of the channel listens on {host}:{port}")
             for consenter in renewed:
                 consenter.client_tls_cert = consenter.server_tls_cert = certificate
+
+    return change
+
+
+def move_orderer(msp_id: str, former: Collection[Address], address: Address, certificate: bytes) -> Change:
+    """Return a function that gives the orderer at one of the `former` addresses a new one, and a certificate."""
+
+    def change(config: configtx_pb2.Config) -> None:
+        with _consenters(config) as consenters:
+            for consenter in consenters:
+                if Address(consenter.host, consenter.port) in former:
+                    consenter.host, consenter.port = address.host, address.port
+                    consenter.client_tls_cert = consenter.server_tls_cert = certificate
+        value = config.channel_group.groups[_ORDERING].groups[msp_id].values["Endpoints"]
+        listed = map(Address.parse, channel_pb2.OrdererAddresses.FromString(value.value).addresses)
+        now = [str(address if each in former else each) for each in listed]
+        value.value = channel_pb2.OrdererAddresses(addresses=now).SerializeToString()
+
+    return change
+
+
+def move_anchor(msp_id: str, former: Collection[Address], address: Address) -> Change:
+    """Return a function that gives an organisation's anchor peer at one of the `former` addresses a new one."""
+
+    def change(config: configtx_pb2.Config) -> None:
+        value = config.channel_group.groups[_MEMBERS].groups[msp_id].values["AnchorPeers"]
+        anchors = peer_pb2.AnchorPeers.FromString(value.value)
+        for anchor in anchors.anchor_peers:
+            if Address(anchor.host, anchor.port) in former:
+                anchor.host, anchor.port = address.host, address.port
+        value.value = anchors.SerializeToString()
 
     return change
 

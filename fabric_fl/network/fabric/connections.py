@@ -5,31 +5,30 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from fabric_fl.network.consortium import Organisation
+from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.layout import Layout
-from hlf.mspdir import write_private
+from fabric_fl.network.fabric.package import Package
+from fabric_fl.network.fabric.topology import Peer
+from hlf.mspdir import make_private
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _DIAL_TIMEOUT = "5s"
 
 
-def write_trusted(name: str, organisation: Organisation, layout: Layout) -> None:
+def write_trusted(name: str, organisation: str, address: Address, layout: Layout) -> None:
     """Write the address and mutual TLS credentials with which an organisation's peers reach its chaincode server.
 
-    They go into a JSON connection file for the chaincode `name`, which only the file's owner can read.
+    They go into a JSON connection file for the chaincode `name`, which only the file's owner can read. A peer copies
+    this file when it installs a package.
     """
-    client = layout.chaincode(organisation.name) / "client"
-    _write_connection_file(
-        _connection_file_path(name, organisation.name, layout),
-        {
-            "address": str(organisation.chaincode),
-            "dial_timeout": _DIAL_TIMEOUT,
-            "tls_required": True,
-            "client_auth_required": True,
-            "client_key": (client / "server.key").read_text(),
-            "client_cert": (client / "server.crt").read_text(),
-            "root_cert": (client / "ca.crt").read_text(),
-        },
-    )
+    _write_connection_file(_connection_file_path(name, organisation, layout), _trusted(organisation, address, layout))
+
+
+def redirect(peer: Peer, package: Package, address: Address, layout: Layout) -> None:
+    """Replace a peer's copy of the connection file for a package, which it reads whenever it has to connect."""
+    builds = layout.node(peer.name) / "data" / "externalbuilder" / "builds"
+    for path in builds.glob(f"*{package.id.rpartition(':')[2]}/release/chaincode/server/connection.json"):
+        _write_connection_file(path, _trusted(peer.organisation, address, layout))
 
 
 def write_external(name: str, organisation: str, address: str, layout: Layout) -> None:
@@ -51,6 +50,19 @@ def process_environment(organisation: str) -> dict[str, str]:
     }
 
 
+def _trusted(organisation: str, address: Address, layout: Layout) -> dict[str, object]:
+    client = layout.chaincode(organisation) / "client"
+    return {
+        "address": str(address),
+        "dial_timeout": _DIAL_TIMEOUT,
+        "tls_required": True,
+        "client_auth_required": True,
+        "client_key": (client / "server.key").read_text(),
+        "client_cert": (client / "server.crt").read_text(),
+        "root_cert": (client / "ca.crt").read_text(),
+    }
+
+
 def _connection_file_path(name: str, organisation: str, layout: Layout) -> Path:
     """Return the path of the JSON file that tells an organisation's peers how to reach a chaincode process."""
     return layout.chaincode(organisation) / "connections" / f"{name}.json"
@@ -58,4 +70,5 @@ def _connection_file_path(name: str, organisation: str, layout: Layout) -> Path:
 
 def _write_connection_file(path: Path, connection: dict[str, object]) -> None:
     """Write a chaincode's connection settings as a JSON file that only its owner can read."""
-    write_private(path, json.dumps(connection, indent=2).encode())
+    make_private(path.parent)
+    write_atomically(path, json.dumps(connection, indent=2), mode=PRIVATE)

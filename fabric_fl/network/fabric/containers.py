@@ -2,45 +2,49 @@
 
 from __future__ import annotations
 
+import importlib.metadata
 import importlib.util
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from fabric_fl.network.chaincode import ContractProcess
 from fabric_fl.network.consortium import Address, Consortium, Versions
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.package import rules_digest
 from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
 from fabric_fl.network.program import Container, Program
+from fl_chaincode.release import rules_digest
 
 CHAINCODE_IMAGE = "fabric-fl-chaincode"
 _DIGITS = 16  # of the rules' digest in the image's tag
 
 
-def with_containers(programs: Sequence[Program], topology: Topology, consortium: Consortium) -> list[Program]:
+def with_containers(
+    programs: Sequence[Program], topology: Topology, consortium: Consortium, contracts: Sequence[ContractProcess]
+) -> list[Program]:
     """Return the network's programs, each with the definition of the Docker container in which it runs."""
     versions = consortium.fabric or Versions()
     authorities = {authority.name for authority in topology.authorities}
     nodes: dict[str, Peer | Orderer] = {orderer.name: orderer for orderer in topology.orderers}
     nodes |= {peer.name: peer for peer in topology.peers}
-    chaincodes = {
-        f"{consortium.chaincode}-{organisation.name}": organisation.name for organisation in consortium.organisations
-    }
+    chaincodes = {contract.name: contract for contract in contracts}
 
     def container(program: Program) -> Container:
-        """Return the Docker container settings for a CA, peer, orderer or chaincode process."""
+        """Return the Docker container settings for a CA, peer, orderer, chaincode process or store."""
         if program.name in authorities:
             return _ca_container(program, versions)
         if program.name in nodes:
             return _peer_or_orderer_container(program, nodes[program.name], versions)
-        return _chaincode_container(program, chaincodes[program.name])
+        if program.name in chaincodes:
+            return _chaincode_container(program, chaincodes[program.name])
+        return _store_container(program)
 
     return [replace(program, container=container(program)) for program in programs]
 
 
-def chaincode_image() -> str:
-    """Return the name of the contract's Docker image, tagged with the digest of the contract's source code."""
-    return f"{CHAINCODE_IMAGE}:{rules_digest()[:_DIGITS]}"
+def chaincode_image(digest: str | None = None) -> str:
+    """Return the name of the contract's Docker image, tagged with the digest of its rules; by default the installed."""
+    return f"{CHAINCODE_IMAGE}:{(digest or rules_digest())[:_DIGITS]}"
 
 
 def _ca_container(program: Program, versions: Versions) -> Container:
@@ -72,26 +76,43 @@ def _peer_or_orderer_container(program: Program, node: Peer | Orderer, versions:
     )
 
 
-def _chaincode_container(program: Program, organisation: str) -> Container:
-    """Return the definition of the Docker container in which an organisation's chaincode process runs."""
-    (address,) = program.listens.values()
-    connect = f"import socket; socket.create_connection(({address.host!r}, {address.port}), 3).close()"
+def _chaincode_container(program: Program, contract: ContractProcess) -> Container:
+    """Return the definition of the Docker container of a chaincode process. Its image is the copy of its rules."""
+    digest = contract.rules.package.source
     return Container(
-        image=chaincode_image(),
+        image=chaincode_image(digest),
         command=(),
-        reads=(str(Layout.relative().chaincode(organisation) / "server"),),
+        reads=(str(Layout.relative().chaincode(contract.organisation) / "server"),),
         writes=(),
-        alive=("/opt/chaincode/bin/python", "-c", connect),
-        build=_dockerfile(),
+        alive=_port_check_command(program, "/opt/chaincode/bin/python"),
+        build=_dockerfile("fl_chaincode", "Dockerfile") if digest == rules_digest() else None,
     )
 
 
-def _dockerfile() -> Path | None:
-    """Return the Dockerfile next to the installed contract package, or None if there is none."""
-    spec = importlib.util.find_spec("fl_chaincode")
+def _store_container(program: Program) -> Container:
+    """Return the definition of the Docker container in which an organisation's store runs."""
+    profile = program.command[program.command.index("--profile") + 1]
+    return Container(
+        image=f"fabric-fl:{importlib.metadata.version('fabric-fl')}",
+        command=program.command[program.command.index("store") :],
+        reads=(profile, str(Layout.relative().node(program.name))),
+        writes=(f"{profile}/blobs",),
+        alive=_port_check_command(program, "/opt/fabric-fl/bin/python"),
+        build=_dockerfile("fabric_fl", "deploy/Dockerfile"),
+    )
+
+
+def _port_check_command(program: Program, python: str) -> tuple[str, ...]:
+    (address,) = program.listens.values()
+    return (python, "-c", f"import socket; socket.create_connection(({address.host!r}, {address.port}), 3).close()")
+
+
+def _dockerfile(package: str, name: str) -> Path | None:
+    """Return a Dockerfile next to an installed package, or None if there is none."""
+    spec = importlib.util.find_spec(package)
     assert spec is not None
     assert spec.origin is not None
-    dockerfile = Path(spec.origin).parents[1] / "Dockerfile"
+    dockerfile = Path(spec.origin).parents[1] / name
     return dockerfile if dockerfile.exists() else None
 
 

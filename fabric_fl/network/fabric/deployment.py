@@ -7,9 +7,11 @@ same sequence again, because Fabric compares with the lost record.
 
 from __future__ import annotations
 
+import itertools
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -18,12 +20,24 @@ from typing import Any
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.channel import admin_environment, orderer_arguments
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.package import VERSION, Package
+from fabric_fl.network.fabric.package import Package
 from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Peer, Topology
 
 # Prefix of every error from the lifecycle chaincode itself, as opposed to errors of the connection.
 _REFUSED = "failed to invoke backing implementation"
+
+
+class _TooFewApprovalsError(ToolError):
+    """Fewer organisations have approved a chaincode definition than its commit needs."""
+
+
+@dataclass(frozen=True)
+class Definition:
+    """The sequence number and version of a chaincode's committed definition; 0 and "" if there is none."""
+
+    sequence: int = 0
+    version: str = ""
 
 
 @dataclass(frozen=True)
@@ -58,62 +72,107 @@ class Deployment:
         Raises:
             NotReadyError: Some step did not succeed in time.
         """
-        own = self.own or self.topology
-        first_peers = _first_peers(own)
-        path = Layout.of(self.home).package(package.name)
-        path.write_bytes(package.content)
-        with ThreadPoolExecutor(len(first_peers)) as pool:
-            list(pool.map(lambda peer: self._install(peer, package, path), own.peers))
-            committed = self._committed_sequence(first_peers[0], package.name)
-            approved = list(
-                pool.map(lambda peer: self._approved_package_id(peer, package.name, committed), first_peers)
-            )
-            upgrade = (
-                committed == 0
-                or any(approval not in (None, package.id) for approval in approved)
-                or self._is_approval_lost(first_peers, approved, package.name, committed)
-                or self._is_upgrade_under_way(
-                    first_peers[0], self._definition_arguments(package.name, committed + 1, policy)
-                )
-            )
-            sequence = committed + 1 if upgrade else committed
-            lacking = [
-                peer for peer, approval in zip(first_peers, approved, strict=True) if upgrade or approval != package.id
-            ]
-            list(pool.map(lambda peer: self._approve(peer, package, sequence, policy), lacking))
+        first_peers = self._own_first_peers
+        self.install(package)
+        definition = self.committed(package.name)
+        if (committed := definition.sequence) and package.source and definition.version != package.version:
+            return committed  # Another machine has just committed other rules. Only `propose` replaces rules.
+        approved = self._approved_package_ids(package, committed)
+        upgrade = (
+            committed == 0
+            or any(approval not in (None, package.id) for approval in approved)
+            or self._is_approval_lost(first_peers, approved, package.name, committed)
+            or self._is_upgrade_under_way(package, committed + 1, policy)
+        )
+        sequence = committed + 1 if upgrade else committed
+        self._approve_where_missing(package, sequence, policy, [None] * len(approved) if upgrade else approved)
         if upgrade:
-            self._commit(first_peers[0], package.name, sequence, policy)
+            retry_until(partial(self._commit, package, sequence, policy), self.deadline, self.startup_error)
         return sequence
 
-    def _install(self, peer: Peer, package: Package, path: Path) -> None:
-        """Install a chaincode package on a peer unless it is there already, retrying until the deadline."""
+    def propose(self, package: Package, sequence: int, *, wait: bool = False) -> bool:
+        """Install and approve a package for the next definition, and commit that if a majority has approved it.
 
-        def install() -> str:
+        With `wait`, too few approvals are an error, which is raised at the deadline.
+
+        Returns:
+            Whether the definition is committed with this package.
+
+        Raises:
+            NotReadyError: Some step did not succeed in time.
+        """
+        self.install(package)
+        self._approve_where_missing(package, sequence, None, self._approved_package_ids(package, sequence))
+
+        def commit() -> str:
+            with nullcontext() if wait else suppress(_TooFewApprovalsError):
+                self._commit(package, sequence, None)
+            return ""
+
+        retry_until(commit, self.deadline, self.startup_error)
+        return self.committed(package.name).version == package.version
+
+    def committed(self, name: str) -> Definition:
+        """Return a chaincode's committed definition, as the first peer on this machine has it."""
+        query = ("lifecycle", "chaincode", "querycommitted", "-C", self.channel, "-O", "json")
+        answer = retry_until(
+            lambda: self._run_peer_as_admin(self._own_first_peers[0], *query), self.deadline, self.startup_error
+        )
+        for chaincode in json.loads(answer).get("chaincode_definitions", ()):
+            if chaincode["name"] == name:
+                return Definition(chaincode.get("sequence", 0), chaincode.get("version", ""))
+        return Definition()
+
+    def approvals(self, name: str, upgrade: Package | None = None) -> dict[str, bool]:
+        """Return, by MSP ID, who has approved a chaincode's committed definition, or `upgrade` as the next one."""
+        peer, committed = self._own_first_peers[0], ("querycommitted", "-C", self.channel, "-n", name)
+
+        def ask() -> str:
+            sequence = self.committed(name).sequence + 1 if upgrade else 0
+            query = (
+                ("checkcommitreadiness", *self._definition_arguments(upgrade, sequence, None)) if upgrade else committed
+            )
+            return self._run_peer_as_admin(peer, "lifecycle", "chaincode", *query, "-O", "json")
+
+        return dict(json.loads(retry_until(ask, self.deadline, self.startup_error))["approvals"])
+
+    def has_approved(self, package: Package, sequence: int) -> bool:
+        """Return whether an organisation on this machine has approved a package for a sequence number."""
+        return package.id in self._approved_package_ids(package, sequence)
+
+    @property
+    def _own_first_peers(self) -> list[Peer]:
+        return _first_peers(self.own or self.topology)
+
+    def install(self, package: Package) -> None:
+        """Install a chaincode package on each peer of this machine that lacks it, retrying until the deadline."""
+        path = Layout.of(self.home).package(package.name)
+        path.write_bytes(package.content)
+
+        def install(peer: Peer) -> str:
             if package.id in self._installed_package_ids(peer):
                 return package.id
             return self._run_peer_as_admin(peer, "lifecycle", "chaincode", "install", path)
 
-        retry_until(install, self.deadline, self.startup_error)
+        peers = (self.own or self.topology).peers
+        with ThreadPoolExecutor(len(peers)) as pool:
+            list(pool.map(lambda peer: retry_until(partial(install, peer), self.deadline, self.startup_error), peers))
 
     def _installed_package_ids(self, peer: Peer) -> set[str]:
         """Return the IDs of the chaincode packages that are installed on a peer."""
         answer = json.loads(self._run_peer_as_admin(peer, "lifecycle", "chaincode", "queryinstalled", "-O", "json"))
         return {chaincode["package_id"] for chaincode in answer.get("installed_chaincodes", ())}
 
-    def _committed_sequence(self, peer: Peer, name: str) -> int:
-        """Return the sequence number of a chaincode's committed definition; 0 if there is none."""
-        query = ("lifecycle", "chaincode", "querycommitted", "-C", self.channel, "-O", "json")
-        answer = json.loads(
-            retry_until(lambda: self._run_peer_as_admin(peer, *query), self.deadline, self.startup_error)
-        )
-        sequences = {
-            chaincode["name"]: chaincode.get("sequence", 0) for chaincode in answer.get("chaincode_definitions", ())
-        }
-        return int(sequences.get(name, 0))
+    def _approved_package_ids(self, package: Package, sequence: int) -> list[str | None]:
+        """Return the result of `_approved_package_id` for each organisation on this machine."""
+        with ThreadPoolExecutor(len(self._own_first_peers)) as pool:
+            return list(
+                pool.map(lambda peer: self._approved_package_id(peer, package, sequence), self._own_first_peers)
+            )
 
-    def _approved_package_id(self, peer: Peer, name: str, sequence: int) -> str | None:
-        """Return the chaincode package ID that a peer's organisation approved for a sequence number, or None."""
-        query = ("lifecycle", "chaincode", "queryapproved", "-C", self.channel, "-n", name)
+    def _approved_package_id(self, peer: Peer, package: Package, sequence: int) -> str | None:
+        """Return the package ID that a peer's organisation approved with this version and sequence number, or None."""
+        query = ("lifecycle", "chaincode", "queryapproved", "-C", self.channel, "-n", package.name)
 
         def ask(requested: Peer) -> str:
             try:
@@ -125,7 +184,8 @@ class Deployment:
 
         for each in self.topology.peers_of(peer.organisation) if sequence else ():
             if answer := retry_until(partial(ask, each), self.deadline, self.startup_error):
-                return package_of(json.loads(answer))
+                approval = json.loads(answer)
+                return package_of(approval) if approval.get("version") == package.version else None
         return None
 
     def _is_approval_lost(
@@ -135,24 +195,21 @@ class Deployment:
         unknown = {peer.msp_id for peer, approval in zip(firsts, approved, strict=True) if approval is None}
         if not unknown or not sequence:
             return False
-        query = ("lifecycle", "chaincode", "querycommitted", "-C", self.channel, "-n", name, "-O", "json")
-        answer = json.loads(
-            retry_until(lambda: self._run_peer_as_admin(firsts[0], *query), self.deadline, self.startup_error)
-        )
-        return any(answer["approvals"].get(msp_id) for msp_id in unknown)
+        return any(map(self.approvals(name).get, unknown))
 
-    def _is_upgrade_under_way(self, peer: Peer, definition: Sequence[str | Path]) -> bool:
-        """Return whether a chaincode upgrade has begun: some organisation has approved `definition`, or committed it.
+    def _is_upgrade_under_way(self, package: Package, sequence: int, policy: str | None) -> bool:
+        """Return whether an organisation has approved or committed the package's version with this sequence number.
 
         This matters only for a network that spans several machines. On a single machine, the result is always False.
         """
+        definition = self._definition_arguments(package, sequence, policy)
 
         def ask() -> str:
             try:
-                return "yes" if any(self._approvals(peer, definition).values()) else "no"
+                return "yes" if any(self._approvals(self._own_first_peers[0], definition).values()) else "no"
             except ToolError as error:
-                if _REFUSED in error.output:  # it was committed in this moment
-                    return "yes"
+                if _REFUSED in error.output:  # A definition was committed in this moment.
+                    return "yes" if self.committed(package.name).version == package.version else "no"
                 raise
 
         return self.own is not None and retry_until(ask, self.deadline, self.startup_error) == "yes"
@@ -163,49 +220,58 @@ class Deployment:
         approvals: dict[str, bool] = json.loads(self._run_peer_as_admin(peer, *query))["approvals"]
         return approvals
 
+    def _approve_where_missing(
+        self, package: Package, sequence: int, policy: str | None, approved: Sequence[str | None]
+    ) -> None:
+        """Approve a definition for each organisation on this machine whose entry in `approved` is another package."""
+        lacking = [peer for peer, known in zip(self._own_first_peers, approved, strict=True) if known != package.id]
+        with ThreadPoolExecutor(len(approved)) as pool:
+            list(pool.map(lambda peer: self._approve(peer, package, sequence, policy), lacking))
+
     def _approve(self, peer: Peer, package: Package, sequence: int, policy: str | None) -> None:
         """Approve a chaincode definition for a peer's organisation, retrying until the deadline."""
+        orderers = self._orderer_arguments(peer)
 
         def approve() -> str:
             try:
                 return self._run_peer_as_admin(
                     peer,
                     *("lifecycle", "chaincode", "approveformyorg", "--package-id", package.id),
-                    *self._definition_arguments(package.name, sequence, policy),
-                    *self._orderer_arguments(peer),
+                    *self._definition_arguments(package, sequence, policy),
+                    *next(orderers),
                 )
             except ToolError:
-                if (
-                    self._approved_package_id(peer, package.name, sequence) == package.id
-                ):  # by an attempt that was interrupted
+                if self._approved_package_id(peer, package, sequence) == package.id:  # by an interrupted attempt
                     return ""
                 raise
 
         retry_until(approve, self.deadline, self.startup_error)
 
-    def _commit(self, peer: Peer, name: str, sequence: int, policy: str | None) -> None:
-        """Commit a chaincode definition to the channel unless it is there already, retrying until the deadline."""
-        definition = self._definition_arguments(name, sequence, policy)
+    def _commit(self, package: Package, sequence: int, policy: str | None) -> str:
+        """Commit a chaincode definition to the channel, unless one with this sequence number is there already.
 
-        def commit() -> str:
-            if self._committed_sequence(peer, name) >= sequence:
-                return ""
-            endorsers: list[str | Path] = []
-            for organisation in self._approving_peers(peer, definition):
-                endorsers += [
-                    "--peerAddresses",
-                    str(organisation.address),
-                    "--tlsRootCertFiles",
-                    self._root_certificate_path(organisation.organisation),
-                ]
-            return self._run_peer_as_admin(
-                peer, "lifecycle", "chaincode", "commit", *definition, *self._orderer_arguments(peer), *endorsers
-            )
-
-        retry_until(commit, self.deadline, self.startup_error)
+        Raises:
+            ToolError: Too few organisations have approved it, or every orderer failed.
+        """
+        peer, definition = self._own_first_peers[0], self._definition_arguments(package, sequence, policy)
+        orderers = self._orderer_arguments(peer)
+        for remaining in reversed(range(len(self.topology.orderers))):
+            if self.committed(package.name).sequence >= sequence:
+                break
+            endorsers = [
+                word for each in self._approving_peers(peer, definition) for word in self._peer_arguments(each)
+            ]
+            try:
+                return self._run_peer_as_admin(
+                    peer, "lifecycle", "chaincode", "commit", *definition, *next(orderers), *endorsers
+                )
+            except ToolError:
+                if not remaining:
+                    raise
+        return ""
 
     def _approving_peers(self, peer: Peer, definition: Sequence[str | Path]) -> list[Peer]:
-        """Return one peer of each organisation that approved a chaincode definition; only they endorse its commit.
+        """Return a peer that answers of each organisation that approved a definition; only they endorse its commit.
 
         Raises:
             ToolError: Fewer than the majority that the channel's policy requires have approved.
@@ -217,22 +283,53 @@ class Deployment:
         lacking = [peer.organisation for peer in firsts if not approvals.get(peer.msp_id)]
         if 2 * len(lacking) >= len(firsts):
             theirs = ", ".join(f"`fabric-fl network up --org {organisation}`" for organisation in lacking)
-            raise ToolError(
+            raise _TooFewApprovalsError(
                 f"the chaincode's definition waits for the approval of {', '.join(lacking)}",
                 "",
-                remedy=f"They run {theirs} on their machines; then `up` continues here.",
+                remedy=f"They run {theirs} on their machines, with the same release; then `up` continues here.",
             )
-        return [peer for peer in firsts if approvals.get(peer.msp_id)]
+        approving = [each for each in firsts if approvals.get(each.msp_id)]
+        with ThreadPoolExecutor(len(approving)) as pool:
+            silent = [
+                each
+                for each, answers in zip(approving, pool.map(partial(self._answers, peer), approving), strict=True)
+                if not answers
+            ]
+        if 2 * (len(lacking) + len(silent)) >= len(firsts):
+            raise _TooFewApprovalsError(
+                f"the chaincode's definition waits for the peers of {', '.join(each.organisation for each in silent)}",
+                "",
+                remedy="Run this command again when they answer, or when another organisation has approved.",
+            )
+        return [each for each in approving if each not in silent]
 
-    def _definition_arguments(self, name: str, sequence: int, policy: str | None) -> list[str | Path]:
-        """Return the `peer` arguments that specify a chaincode definition: channel, name, sequence and policy."""
-        arguments: list[str | Path] = ["-C", self.channel, "-n", name, "-v", VERSION, "--sequence", str(sequence)]
-        return arguments + (["--signature-policy", policy] if policy else [])
+    def _answers(self, caller: Peer, peer: Peer) -> bool:
+        """Return whether a peer answers the administrator of the caller's organisation."""
+        try:
+            self._run_peer_as_admin(
+                caller, "lifecycle", "chaincode", "querycommitted", "-C", self.channel, *self._peer_arguments(peer)
+            )
+        except ToolError:
+            return False
+        return True
 
-    def _orderer_arguments(self, peer: Peer) -> list[str | Path]:
-        """Return the `peer` arguments that select an orderer, preferring one of the peer's own organisation."""
-        orderer = next(iter(self.topology.orderers_of(peer.organisation)), self.topology.orderers[0])
-        return orderer_arguments(orderer, self.topology, Layout.of(self.home))
+    def _peer_arguments(self, peer: Peer) -> list[str | Path]:
+        return [
+            "--peerAddresses",
+            str(peer.local),
+            "--tlsRootCertFiles",
+            self._root_certificate_path(peer.organisation),
+        ]
+
+    def _definition_arguments(self, package: Package, sequence: int, policy: str | None) -> list[str | Path]:
+        """Return the `peer` arguments that specify a chaincode definition: name, version, sequence and policy."""
+        arguments: list[str | Path] = ["-C", self.channel, "-n", package.name, "-v", package.version]
+        return [*arguments, "--sequence", str(sequence), *(["--signature-policy", policy] if policy else [])]
+
+    def _orderer_arguments(self, peer: Peer) -> Iterator[list[str | Path]]:
+        """Yield the `peer` arguments that select each orderer in turn, starting with the peer's own organisation's."""
+        orderers = sorted(self.topology.orderers, key=lambda orderer: orderer.organisation != peer.organisation)
+        return (orderer_arguments(each, self.topology, Layout.of(self.home)) for each in itertools.cycle(orderers))
 
     def _root_certificate_path(self, organisation: str) -> Path:
         """Return the path of the root certificate of an organisation's CA."""

@@ -8,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from fabric_fl.network.chaincode import chaincode_programs
+from fabric_fl.network.chaincode import contract_processes, loopback_address, write_connections
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import EngineError, NotReadyError, OthersAwaitedError
-from fabric_fl.network.fabric import bootstrap_bundle, clients, connections, containers, programs
+from fabric_fl.network.fabric import bootstrap_bundle, clients, containers, programs
 from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.deployment import Deployment
 from fabric_fl.network.fabric.enrolment import (
@@ -24,12 +24,18 @@ from fabric_fl.network.fabric.enrolment import (
 from fabric_fl.network.fabric.genesis import write_genesis
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.metrics import channel_metrics
-from fabric_fl.network.fabric.package import Package, package, rules_digest
+from fabric_fl.network.fabric.moves import announce_moves
+from fabric_fl.network.fabric.package import package
+from fabric_fl.network.fabric.placement import write_placements
+from fabric_fl.network.fabric.proxy import proxy_environment, write_proxy_settings
+from fabric_fl.network.fabric.rules import Rules, Served, delete_unused_copies, load_served, save_served
 from fabric_fl.network.fabric.tools import Tools, nodes_version
 from fabric_fl.network.fabric.topology import Authority, Peer, Topology, load_topology, names_of
+from fabric_fl.network.fabric.upgrade import deploy_contract
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
-from fabric_fl.network.runner import Runner
+from fabric_fl.network.runner import Runner, runner_of
+from fabric_fl.network.store.served import decide_stores, served_stores
 from hlf.ca import CAClient, CAUnavailable
 
 _SECONDS = 90.0
@@ -75,8 +81,7 @@ class FabricEngine:
         Raises:
             EngineError: The channel needs a newer Fabric.
         """
-        layout, topology = Layout.of(home), load_topology(plan.consortium, Layout.of(home))
-        own = _local_topology(plan, topology)
+        layout = Layout.of(home)
         version = nodes_version(self._tools, plan.consortium, self.runtime)
         # The capability's name is plain text in the block. Without this check, the nodes would panic.
         if version < (3, 0) and layout.genesis.exists() and b"\n\x04V3_0" in layout.genesis.read_bytes():
@@ -84,22 +89,43 @@ class FabricEngine:
                 f"this channel was founded with Fabric 3, and cannot run on Fabric {version[0]}.{version[1]}",
                 remedy="Name a folder with Fabric 3 in FABRIC_BIN; `fabric-fl network install` downloads one.",
             )
-        programs.write_configurations(own, layout, version)
+        decide_stores(plan, home)
+        write_placements(plan, layout)
+        topology = load_topology(plan.consortium, layout)
+        write_proxy_settings(topology, local_topology(plan, topology), layout)
+        programs.write_configurations(local_topology(plan, topology), topology, layout, version)
+        return self._programs(plan, home, self._runnable(plan, home, load_served(home, plan.consortium.chaincode)))
+
+    def _programs(self, plan: Plan, home: Home, served: Served) -> list[Program]:
+        layout, topology = Layout.of(home), load_topology(plan.consortium, Layout.of(home))
+        own, contracts = local_topology(plan, topology), contract_processes(plan, layout, served)
         in_docker = self.runtime == "docker"
         binaries = {name: Path(name) for name in programs.SERVERS} if in_docker else self._binaries
         natively = [
             *programs.authorities(binaries, own, plan.consortium),
-            *programs.nodes(binaries, own, plan.consortium),
-            *chaincode_programs(
-                plan,
-                _packages(plan)[plan.consortium.chaincode].id,
-                connections.process_environment,
-            ),
+            *programs.nodes(binaries, own, topology, plan.consortium, layout),
+            *(contract.program(plan) for contract in contracts),
+            *(store.program(layout) for store in served_stores(plan, home)),
         ]
-        return containers.with_containers(natively, own, plan.consortium) if in_docker else natively
+        return containers.with_containers(natively, own, plan.consortium, contracts) if in_docker else natively
+
+    def _runnable(self, plan: Plan, home: Home, served: Served) -> Served:
+        """Leave out rules without a copy if their process has ended, and their release is no longer installed."""
+        if served.current is None or served.current.has_copy or self.runtime == "docker":
+            return served
+        names = {each.name for each in contract_processes(plan, Layout.of(home), Served(served.current))}
+        running = {process.name for process in runner_of(home).processes() if process.state == "RUNNING"}
+        return served if names <= running or served.current.is_still_installed() else Served(None, served.upgrade)
 
     def bring_up(
-        self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, notify: Callable[[str], None]
+        self,
+        plan: Plan,
+        home: Home,
+        wanted: Sequence[Program],
+        supervisor: Runner,
+        notify: Callable[[str], None],
+        *,
+        upgrade: bool | None = None,
     ) -> None:
         """Start the Fabric processes in the list `wanted`, join the nodes to the channel, and deploy the chaincodes.
 
@@ -108,26 +134,36 @@ class FabricEngine:
         Raises:
             OthersAwaitedError: The certificates of organisations on other machines have not been imported yet.
             NotReadyError: A step did not succeed in time.
+            UpgradeError: The upgrade that was asked for leads to an earlier release.
         """
         layout, topology = Layout.of(home), load_topology(plan.consortium, Layout.of(home))
-        own = _local_topology(plan, topology)
-        deadline = time.monotonic() + _SECONDS
-        self._enrol(plan, home, wanted, supervisor, deadline)
+        own = local_topology(plan, topology)
+        has_enrolled = _enrol(plan, home, wanted, supervisor)
         _require_bundles(plan, topology, layout)
         clients.write_folders(
             plan.consortium, topology, home, [organisation.name for organisation in plan.organisations]
         )
-        _write_connections(plan, layout)
+        write_connections(plan, topology, layout, load_served(home, plan.consortium.chaincode))
         if bootstrap_bundle.creates_genesis(plan):
             write_genesis(self._tools, plan.consortium, topology, layout)
-        packages = _packages(plan)
-        for name in sorted({chaincode.name for chaincode in plan.chaincodes}):
-            notify(f"The processes of the chaincode {name} that you run register with CHAINCODE_ID={packages[name].id}")
-        running = {process.name for process in supervisor.processes() if process.state == "RUNNING"}
-        everything_runs = all(program.name in running for program in wanted)
-        if not everything_runs:
-            supervisor.run(wanted)
+        supervisor.run(self.programs(plan, home) if has_enrolled else wanted)
         self._join_nodes_to_channel(plan, home, own, topology, supervisor, notify)
+        if proxy := proxy_environment(layout).get("HTTPS_PROXY"):
+            notify(f"The nodes reach other members through the proxy {proxy.rpartition('@')[2]}.")
+        announce_moves(self._tools, home, own, topology, notify)
+        if own.peers:
+            self._deploy(plan, home, supervisor, notify, upgrade=upgrade)
+
+    def _deploy(
+        self, plan: Plan, home: Home, supervisor: Runner, notify: Callable[[str], None], *, upgrade: bool | None
+    ) -> None:
+        """Deploy the contract and any other chaincodes, and run the contract's processes for the approved rules."""
+        layout, topology = Layout.of(home), load_topology(plan.consortium, Layout.of(home))
+        installed = Rules.installed(plan.consortium.chaincode)
+        others = {each.name: package(each.name) for each in plan.chaincodes if each.name != installed.package.name}
+        for name in sorted({chaincode.name for chaincode in plan.chaincodes}):
+            registered = others.get(name, installed.package).id
+            notify(f"The processes of the chaincode {name} that you run register with CHAINCODE_ID={registered}")
         deployment = Deployment(
             self._tools,
             plan.consortium.channel,
@@ -135,29 +171,30 @@ class FabricEngine:
             home,
             time.monotonic() + _SECONDS,
             supervisor.startup_error,
-            own if plan.here else None,
+            local_topology(plan, topology) if plan.here else None,
         )
-        for each in packages.values() if own.peers else ():
+
+        def serve(served: Served) -> None:
+            is_new = served != load_served(home, installed.package.name)
+            save_served(home, served)
+            write_connections(plan, topology, layout, served)
+            if is_new:
+                wanted = self._programs(plan, home, self._runnable(plan, home, served))
+                supervisor.prepare(wanted, notify)
+                supervisor.run(wanted)
+
+        served = deploy_contract(
+            deployment, load_served(home, installed.package.name), installed, serve, notify, upgrade
+        )
+        serve(served)
+        if served.upgrade is not None and upgrade is None and self._runnable(plan, home, served) != served:
+            # The peers endorse again only with the new rules, so `up` has to wait for them.
+            sequence = deployment.committed(installed.package.name).sequence
+            if deployment.propose(served.upgrade.package, sequence + 1, wait=True):
+                serve(served := Served(served.upgrade))
+        delete_unused_copies(home, served)
+        for each in others.values():
             deployment.deploy(each)
-        if everything_runs:  # on an upgrade, restart the contract only once the definition names its new ID
-            supervisor.run(wanted)
-
-    def _enrol(self, plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner, deadline: float) -> None:
-        """Start the local Fabric CAs and enrol the identities that are still missing, if there are any."""
-        layout, topology = Layout.of(home), _local_topology(plan, load_topology(plan.consortium, Layout.of(home)))
-        needed = {authority: _enrolments(authority, plan, topology, home) for authority in topology.authorities}
-        if all(enrolment.is_done() for each in needed.values() for enrolment in each):
-            return
-        running = {process.name for process in supervisor.processes()}
-        names = running | {authority.name for authority in topology.authorities}
-        supervisor.run([program for program in wanted if program.name in names])
-
-        def enrol(authority: Authority) -> None:
-            _wait_for_ca(authority, layout, deadline, supervisor)
-            enrol_all(authority, needed[authority], layout)
-
-        with ThreadPoolExecutor(len(needed)) as pool:
-            list(pool.map(enrol, needed))
 
     def _join_nodes_to_channel(
         self,
@@ -188,9 +225,29 @@ class FabricEngine:
                 )
 
 
-def _local_topology(plan: Plan, topology: Topology) -> Topology:
+def local_topology(plan: Plan, topology: Topology) -> Topology:
     """Return the CAs, peers and orderers of the network that run on this machine."""
     return topology.part(plan.here) if plan.here else topology
+
+
+def _enrol(plan: Plan, home: Home, wanted: Sequence[Program], supervisor: Runner) -> bool:
+    """Start the local Fabric CAs and enrol the identities that are still missing; return whether there were any."""
+    layout, topology = Layout.of(home), local_topology(plan, load_topology(plan.consortium, Layout.of(home)))
+    needed = {authority: local_enrolments(authority, plan, topology, home) for authority in topology.authorities}
+    if all(enrolment.is_done() for each in needed.values() for enrolment in each):
+        return False
+    running = {process.name for process in supervisor.processes()}
+    names = running | {authority.name for authority in topology.authorities}
+    supervisor.run([program for program in wanted if program.name in names])
+    deadline = time.monotonic() + _SECONDS
+
+    def enrol(authority: Authority) -> None:
+        _wait_for_ca(authority, layout, deadline, supervisor)
+        enrol_all(authority, needed[authority], layout)
+
+    with ThreadPoolExecutor(len(needed)) as pool:
+        list(pool.map(enrol, needed))
+    return True
 
 
 def _require_bundles(plan: Plan, topology: Topology, layout: Layout) -> None:
@@ -210,28 +267,16 @@ def _require_bundles(plan: Plan, topology: Topology, layout: Layout) -> None:
         )
 
 
-def _packages(plan: Plan) -> dict[str, Package]:
-    """Return the Fabric chaincode packages of the fabric-fl contract and of any external chaincodes, by name."""
-    ours = plan.consortium.chaincode
-    names = dict.fromkeys([ours, *(chaincode.name for chaincode in plan.chaincodes)])
-    return {name: package(name, rules_digest() if name == ours else None) for name in names}
-
-
-def _enrolments(authority: Authority, plan: Plan, topology: Topology, home: Home) -> list[Enrolment]:
-    """Return the identities to enrol with one CA: its organisation's nodes and users, and its chaincode's TLS."""
-    wanted = enrolments(authority, topology, home)
+def local_enrolments(authority: Authority, plan: Plan, topology: Topology, home: Home) -> list[Enrolment]:
+    """Return the identities of one CA: its organisation's nodes and users, and the TLS of its contract and store."""
+    wanted, layout = enrolments(authority, topology, home), Layout.of(home)
     for organisation in plan.organisations:
         if organisation.name == authority.organisation:
-            wanted += chaincode_enrolments(organisation.name, names_of(organisation.chaincode), Layout.of(home))
+            wanted += chaincode_enrolments(organisation.name, names_of(loopback_address(organisation)), layout)
+            wanted += [
+                store.enrolment(layout) for store in served_stores(plan, home) if store.organisation == organisation
+            ]
     return wanted
-
-
-def _write_connections(plan: Plan, layout: Layout) -> None:
-    """Write the connection files with which the local peers reach their chaincode processes."""
-    for organisation in plan.organisations:
-        connections.write_trusted(plan.consortium.chaincode, organisation, layout)
-    for external in plan.chaincodes:
-        connections.write_external(external.name, external.organisation, external.address, layout)
 
 
 def _wait_for_ca(authority: Authority, layout: Layout, deadline: float, supervisor: Runner) -> None:

@@ -8,20 +8,24 @@ from __future__ import annotations
 
 import secrets
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.caconfig import REGISTRAR
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.topology import ORDERER_ORGANISATION, Authority, Topology, names_of
+from fabric_fl.network.fabric.topology import ORDERER_ORGANISATION, Authority, Topology
 from hlf import profile
 from hlf.ca import CAClient, CAError
 from hlf.certificates import private_key_pem
 from hlf.identity import SigningIdentity
 from hlf.mspdir import make_private, write_msp_dir, write_private
-from hlf.osutil.atomic_write import read_or_create_secret
+from hlf.osutil.atomic_write import read_or_create_secret, write_atomically
 
 ALL_ROLES = "trainer,validator,coordinator,auditor,admin"
 _ALREADY_REGISTERED = 74
@@ -48,8 +52,22 @@ class Enrolment:
     attributes: Mapping[str, str] = field(default_factory=dict)
 
     def is_done(self) -> bool:
-        """Return whether this identity has been enrolled, which means that its MSP and TLS directories exist."""
-        return all(path.exists() for path in (self.msp, self.tls) if path is not None)
+        """Return whether this identity's MSP and TLS directories exist, and its TLS certificate has all its hosts."""
+        if not all(path.exists() for path in (self.msp, self.tls) if path is not None):
+            return False
+        return self.tls is None or has_hosts(self.tls / "server.crt", self.hosts)
+
+
+def has_hosts(certificate: Path, hosts: Iterable[str]) -> bool:
+    """Return whether the certificate in a file is valid for all these hosts."""
+    return {host.lower() for host in hosts} <= {host.lower() for host in hosts_of(certificate)}
+
+
+def hosts_of(certificate: Path) -> list[str]:
+    """Return the host names and IP addresses for which the certificate in a file is valid."""
+    extensions = x509.load_pem_x509_certificate(certificate.read_bytes()).extensions
+    names = [each.value for each in extensions if isinstance(each.value, x509.SubjectAlternativeName)]
+    return [str(name.value) for listed in names for name in listed]
 
 
 def enrolments(authority: Authority, topology: Topology, home: Home) -> list[Enrolment]:
@@ -63,7 +81,7 @@ def enrolments(authority: Authority, topology: Topology, home: Home) -> list[Enr
             role,
             layout.node(enrolment.name) / "msp",
             layout.node(enrolment.name) / "tls",
-            names_of(enrolment.address),
+            enrolment.hosts,
         )
         for role, group in (("orderer", orderers), ("peer", topology.peers_of(name)))
         for enrolment in group
@@ -93,7 +111,7 @@ def authority_of(authority: Authority, layout: Layout) -> profile.Authority:
     """Return a Fabric CA's entry for a connection profile: its URL, TLS certificate and registrar credentials."""
     return profile.Authority(
         name=authority.name,
-        url=f"https://{authority.address}",
+        url=f"https://{authority.local}",
         ca_name=authority.name,
         tls_ca_certs=layout.ca_certificate(authority.name).read_bytes(),
         registrar=(REGISTRAR, secret_of(layout.secret(authority.name, REGISTRAR))),
@@ -133,6 +151,19 @@ def enrol_all(authority: Authority, wanted: list[Enrolment], layout: Layout) -> 
         if enrolment.tls is not None and not enrolment.tls.exists():
             signer = client.enroll(enrolment.enrollment_id, secret, profile="tls", hosts=enrolment.hosts)
             _write_tls(enrolment.tls, root, signer)
+        elif enrolment.tls is not None and not enrolment.is_done():
+            # The key stays, because the channel knows an orderer by it. The others may still use the former names.
+            certificate, key = enrolment.tls / "server.crt", read_key(enrolment.tls / "server.key")
+            hosts = tuple(dict.fromkeys((*enrolment.hosts, *hosts_of(certificate))))
+            signer = client.enroll(enrolment.enrollment_id, secret, profile="tls", hosts=hosts, key=key)
+            write_atomically(certificate, signer.identity.certificate_pem)
+
+
+def read_key(path: Path) -> ec.EllipticCurvePrivateKey:
+    """Read a private key that `enrol_all` has written."""
+    key = serialization.load_pem_private_key(path.read_bytes(), None)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    return key
 
 
 def _register(client: CAClient, registrar: SigningIdentity, enrolment: Enrolment, secret: str) -> None:

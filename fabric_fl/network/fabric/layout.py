@@ -30,6 +30,21 @@ class Layout:
         return self.root / "ports.json"
 
     @property
+    def placements(self) -> Path:
+        """Path of the file that says where nodes listen, if that differs from their published addresses."""
+        return self.root / "placements.json"
+
+    @property
+    def proxy(self) -> Path:
+        """Path of the file with the proxy settings of the nodes and of Fabric's tools."""
+        return self.root / "proxy.json"
+
+    @property
+    def contracts(self) -> Path:
+        """Path of the folder with the copies of the contract's rules."""
+        return self.root / "contract"
+
+    @property
     def builder(self) -> Path:
         """Path of the external chaincode builder that every peer uses."""
         return self.root / "ccaas_builder"

@@ -6,7 +6,7 @@ from typing import Any
 
 import yaml
 
-from fabric_fl.network.fabric.topology import Orderer, listen_host
+from fabric_fl.network.fabric.topology import Orderer
 
 _MESSAGE_BYTES = 100 * 1024 * 1024
 
@@ -22,8 +22,8 @@ def settings(orderer: Orderer, directory: str) -> dict[str, Any]:
     roots = [f"{directory}/tls/ca.crt"]
     return {
         "General": {
-            "ListenAddress": listen_host(orderer.address),
-            "ListenPort": orderer.address.port,
+            "ListenAddress": orderer.listen.host,
+            "ListenPort": orderer.listen.port,
             "TLS": {
                 "Enabled": True,
                 "PrivateKey": key,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import hashlib
-import importlib.util
 import io
 import json
 import shutil
@@ -14,10 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fabric_fl.network.errors import NetworkError
+from fl_chaincode.release import rules_digest, version_of
 
 VERSION = "1.0"
+"""The version of other chaincodes, of devnet's definitions, and of the contract up to 0.3.0."""
 BUILDER = Path(__file__).parent / "ccaas_builder"
-_RULES = ("fl_chaincode", "hlf.chaincode")
 
 
 @dataclass(frozen=True)
@@ -27,15 +27,27 @@ class Package:
     Attributes:
         name: The chaincode's name.
         content: The bytes that peers install.
+        version: The version of its definition.
+        source: The digest of its rules; "" for another chaincode than the contract.
     """
 
     name: str
     content: bytes
+    version: str = VERSION
+    source: str = ""
+
+    @classmethod
+    def read(cls, path: Path) -> Package:
+        """Read a package file that `package` has built."""
+        content = path.read_bytes()
+        described = json.loads(_file_in(_file_in(content, "code.tar.gz"), "chaincode.json"))
+        version = json.loads(_file_in(content, "metadata.json"))["label"].rpartition("_")[2]
+        return cls(described["name"], content, version, described.get("source", ""))
 
     @property
     def label(self) -> str:
         """The chaincode package's label: its name and version, joined by an underscore."""
-        return f"{self.name}_{VERSION}"
+        return f"{self.name}_{self.version}"
 
     @property
     def id(self) -> str:
@@ -48,8 +60,8 @@ def package(name: str, source: str | None = None, connection: Mapping[str, objec
 
     Args:
         name: The chaincode's name, under which each peer looks up the address of the chaincode's server.
-        source: Digest of the fabric-fl chaincode's source code, so that changed code gets a new package ID. None for
-            other chaincodes.
+        source: Digest of the fabric-fl chaincode's source code, so that changed code gets a new version and package ID.
+            None for other chaincodes.
         connection: Contents of a `connection.json` to include, for peers that have Fabric's standard builder instead of
             fabric-fl's. The package then holds a server address and a TLS key, so only one organisation may use it.
     """
@@ -58,28 +70,15 @@ def package(name: str, source: str | None = None, connection: Mapping[str, objec
         {"chaincode.json": _sorted_json_bytes(described)}
         | ({"connection.json": _sorted_json_bytes(connection)} if connection else {})
     )
-    metadata = {"label": f"{name}_{VERSION}", "type": "ccaas"}
-    return Package(name, _reproducible_tar_gz({"metadata.json": _sorted_json_bytes(metadata), "code.tar.gz": code}))
-
-
-def rules_digest() -> str:
-    """Return the SHA-256 of the installed Python source of the contract and of the chaincode library that runs it."""
-    digest = hashlib.sha256()
-    for module in _RULES:
-        spec = importlib.util.find_spec(module)
-        assert spec is not None
-        assert spec.origin is not None
-        root = Path(spec.origin).parent
-        for path in sorted(root.rglob("*.py")):
-            content = path.read_bytes()
-            digest.update(f"{module}/{path.relative_to(root).as_posix()} {len(content)}\n".encode() + content)
-    return digest.hexdigest()
+    version = version_of(source) if source else VERSION
+    metadata = _sorted_json_bytes({"label": f"{name}_{version}", "type": "ccaas"})
+    return Package(name, _reproducible_tar_gz({"metadata.json": metadata, "code.tar.gz": code}), version, source or "")
 
 
 def write_for_peers(folder: Path) -> str:
     """Write what Fabric peers need to run the fabric-fl chaincode into a folder, and return the package ID.
 
-    These are the chaincode package, `fl.tgz`, and the external builder, `ccaas_builder`.
+    These are the chaincode package, `fl.tgz`, its definition's `version`, and the external builder, `ccaas_builder`.
 
     Raises:
         NetworkError: The folder cannot be written.
@@ -88,11 +87,19 @@ def write_for_peers(folder: Path) -> str:
     try:
         shutil.copytree(BUILDER, folder / BUILDER.name, dirs_exist_ok=True)
         (folder / "fl.tgz").write_bytes(contract.content)
+        (folder / "version").write_text(f"{contract.version}\n")
     except OSError as error:
         raise NetworkError(
             f"cannot write to {folder}: {error.strerror or error}", remedy="Name a folder that you can write to."
         ) from error
     return contract.id
+
+
+def _file_in(archive: bytes, name: str) -> bytes:
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        file = files.extractfile(name)
+        assert file is not None
+        return file.read()
 
 
 def _sorted_json_bytes(value: Mapping[str, object]) -> bytes:

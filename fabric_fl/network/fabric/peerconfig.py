@@ -6,7 +6,7 @@ from typing import Any
 
 import yaml
 
-from fabric_fl.network.fabric.topology import Peer, Topology, listen_host
+from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
 
 # Gossip as Fabric ships it makes the first transaction across organisations wait 26 s; with these settings, 0.03 s.
 _GOSSIP = {
@@ -56,18 +56,34 @@ def render(peer: Peer, topology: Topology, directory: str, builder: str, version
     return yaml.safe_dump(settings(peer, topology, directory, builder, version), sort_keys=False)
 
 
+def address_overrides(topology: Topology, directory: str) -> list[dict[str, str]]:
+    """Return where a peer finds the orderers that are not at an address which the channel's blocks give for them."""
+    return [
+        {"from": str(known), "to": str(orderer.local), "caCertsFile": f"{directory}/{root_file(orderer)}"}
+        for orderer in topology.orderers
+        for known in (orderer.address, *orderer.former)
+        if known != orderer.local and not any(known == other.address for other in topology.orderers if other != orderer)
+    ]
+
+
+def root_file(orderer: Orderer) -> str:
+    """Return the name of the file, in a peer's directory, with the root certificate of an orderer."""
+    return f"{orderer.name}-root.pem"
+
+
 def settings(peer: Peer, topology: Topology, directory: str, builder: str, version: tuple[int, int]) -> dict[str, Any]:
     """Return the contents of core.yaml as a dictionary."""
     filters = ["DefaultAuth", "ExpirationCheck"]
     if version >= (3, 0):  # a peer does not start with a filter that it does not know
         filters.append("TimeWindowCheck")
-    address = str(peer.address)
-    siblings = [str(sibling.address) for sibling in topology.peers_of(peer.organisation) if sibling != peer]
+    address = str(peer.local)
+    overrides = address_overrides(topology, directory)
+    siblings = [str(sibling.local) for sibling in topology.peers_of(peer.organisation) if sibling != peer]
     return {
         "peer": {
             "id": peer.name,
             "networkId": "fabric-fl",
-            "listenAddress": f"{listen_host(peer.address)}:{peer.address.port}",
+            "listenAddress": str(peer.listen),
             "address": address,
             # for chaincode that the peer starts itself, of which there is none
             "chaincodeListenAddress": "127.0.0.1:0",
@@ -97,7 +113,7 @@ def settings(peer: Peer, topology: Topology, directory: str, builder: str, versi
                 "reconnectInterval": f"{_RECONNECT_MS + _STAGGER_MS * peer.place}ms",
                 "bootstrap": " ".join(siblings) or address,
                 "endpoint": address,
-                "externalEndpoint": address,
+                "externalEndpoint": str(peer.address),
             },
             "discovery": {
                 "enabled": True,
@@ -121,6 +137,7 @@ def settings(peer: Peer, topology: Topology, directory: str, builder: str, versi
                 "reconnectTotalTimeThreshold": "3600s",
                 "blockCensorshipTimeoutKey": "30s",
                 "policy": "cluster",
+                **({"addressOverrides": overrides} if overrides else {}),
             },
             "handlers": {
                 "authFilters": [{"name": name} for name in filters],

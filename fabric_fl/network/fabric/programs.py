@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
@@ -9,10 +10,11 @@ from pathlib import Path
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.network.fabric import caconfig, ordererconfig, peerconfig
 from fabric_fl.network.fabric.caconfig import REGISTRAR
-from fabric_fl.network.fabric.enrolment import secret_of
+from fabric_fl.network.fabric.enrolment import has_hosts, secret_of
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import BUILDER
-from fabric_fl.network.fabric.topology import Topology
+from fabric_fl.network.fabric.proxy import proxy_environment
+from fabric_fl.network.fabric.topology import Node, Topology
 from fabric_fl.network.program import Program
 from hlf.mspdir import make_private, write_private
 
@@ -24,21 +26,28 @@ _LOGGING = {
 }
 
 
-def write_configurations(topology: Topology, layout: Layout, version: tuple[int, int]) -> None:
-    """Write the configuration file of every CA, orderer and peer, and copy the external chaincode builder."""
+def write_configurations(own: Topology, topology: Topology, layout: Layout, version: tuple[int, int]) -> None:
+    """Write the configuration file of every CA, orderer and peer in `own`, and copy the external chaincode builder."""
     shutil.copytree(BUILDER, layout.builder, dirs_exist_ok=True)
     for path in [layout.builder, *layout.builder.rglob("*")]:
         path.chmod(0o700)  # not every installer of Python packages leaves scripts executable
-    for authority in topology.authorities:
+    for authority in own.authorities:
+        certificate = layout.node(authority.name) / caconfig.TLS_CERTIFICATE
+        if certificate.exists() and not has_hosts(certificate, authority.hosts):
+            certificate.unlink()
         secret = secret_of(layout.secret(authority.name, REGISTRAR))
         configuration = caconfig.render(authority, secret)
         write_private(layout.node(authority.name) / "fabric-ca-server-config.yaml", configuration.encode())
-    for peer in topology.peers:
+    for peer in own.peers:
         directory = layout.node(peer.name)
         make_private(directory)
         text = peerconfig.render(peer, topology, str(directory), str(layout.builder), version)
         (directory / "core.yaml").write_text(text)
-    for orderer in topology.orderers:
+        for orderer in topology.orderers:
+            root = layout.ca_certificate(topology.authority(orderer.organisation).name)
+            if orderer.placement is not None and root.exists():
+                shutil.copyfile(root, directory / peerconfig.root_file(orderer))
+    for orderer in own.orderers:
         directory = layout.node(orderer.name)
         make_private(directory)
         (directory / "orderer.yaml").write_text(ordererconfig.render(orderer, str(directory)))
@@ -53,9 +62,10 @@ def authorities(binaries: Mapping[str, Path], topology: Topology, consortium: Co
             name=authority.name,
             command=(str(binaries["fabric-ca-server"]), "start", "--home", str(layout.node(authority.name))),
             # otherwise all CAs on one machine would use port 9443 for operations
-            environment={"FABRIC_CA_SERVER_OPERATIONS_LISTENADDRESS": str(authority.operations)},
+            environment={"FABRIC_CA_SERVER_OPERATIONS_LISTENADDRESS": str(authority.operations)}
+            | _restart_mark(authority.placement),
             listens={
-                fields.get(authority.address, authority.name): authority.address,
+                fields.get(authority.address, authority.name): authority.local,
                 f"{authority.name} operations": authority.operations,
             },
         )
@@ -63,9 +73,18 @@ def authorities(binaries: Mapping[str, Path], topology: Topology, consortium: Co
     ]
 
 
-def nodes(binaries: Mapping[str, Path], topology: Topology, consortium: Consortium) -> list[Program]:
-    """Return the process definitions (command and environment) that start the orderers and peers."""
-    layout = Layout.relative()
+def nodes(
+    binaries: Mapping[str, Path], own: Topology, topology: Topology, consortium: Consortium, files: Layout
+) -> list[Program]:
+    """Return the process definitions (command and environment) that start the orderers and peers in `own`."""
+    layout, proxy = Layout.relative(), proxy_environment(files)
+    overrides = peerconfig.address_overrides(topology, "")
+
+    def placed(node: Node) -> object:
+        """Return what a node has to read again if it has moved, including whether its certificate is ready."""
+        certificate = files.node(node.name) / "tls" / "server.crt"
+        return node.placement and (node.placement, certificate.exists() and has_hosts(certificate, node.hosts))
+
     fields = {address: field for field, address in consortium.addresses().items()}
     orderers = [
         Program(
@@ -76,14 +95,16 @@ def nodes(binaries: Mapping[str, Path], topology: Topology, consortium: Consorti
                 **_LOGGING,
                 # required by Fabric 2.5, and the only method in Fabric 3
                 "ORDERER_GENERAL_BOOTSTRAPMETHOD": "none",
+                **proxy,
+                **_restart_mark(placed(orderer)),
             },
             listens={
-                fields[orderer.address]: orderer.address,
+                fields[orderer.address]: orderer.local,
                 f"{orderer.name} admin": orderer.admin,
                 f"{orderer.name} operations": orderer.operations,
             },
         )
-        for orderer in topology.orderers
+        for orderer in own.orderers
     ]
     peers = [
         Program(
@@ -93,9 +114,16 @@ def nodes(binaries: Mapping[str, Path], topology: Topology, consortium: Consorti
                 "FABRIC_CFG_PATH": str(layout.node(peer.name)),
                 **_LOGGING,
                 "FABRIC_FL_CCAAS": str(layout.chaincode(peer.organisation) / "connections"),
+                **proxy,
+                **_restart_mark(placed(peer), overrides, *(each.placement for each in own.peers)),
             },
-            listens={fields[peer.address]: peer.address, f"{peer.name} operations": peer.operations},
+            listens={fields[peer.address]: peer.local, f"{peer.name} operations": peer.operations},
         )
-        for peer in topology.peers
+        for peer in own.peers
     ]
     return [*orderers, *peers]
+
+
+def _restart_mark(*settings: object) -> dict[str, str]:
+    """Return a variable that changes with these settings, and so restarts a node; none if all are empty."""
+    return {"FABRIC_FL_PLACEMENT": hashlib.sha256(repr(settings).encode()).hexdigest()[:16]} if any(settings) else {}

@@ -8,27 +8,29 @@ certificates only at start-up, so each node that is older than its certificate i
 from __future__ import annotations
 
 import datetime
-import shutil
 import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec
 
-from fabric_fl.network import readiness
+from fabric_fl.network import guest, readiness
+from fabric_fl.network.chaincode import contract_processes, write_connections
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NotReadyError
-from fabric_fl.network.fabric import connections, programs
+from fabric_fl.network.fabric import programs
+from fabric_fl.network.fabric.caconfig import TLS_CERTIFICATE
 from fabric_fl.network.fabric.channel import ChannelJoiner
-from fabric_fl.network.fabric.enrolment import Enrolment, authority_of, chaincode_enrolments, enrolments, secret_of
+from fabric_fl.network.fabric.engine import local_enrolments, local_topology
+from fabric_fl.network.fabric.enrolment import Enrolment, authority_of, hosts_of, read_key, secret_of
 from fabric_fl.network.fabric.open_network import ExistingNetwork, open_network
+from fabric_fl.network.fabric.rules import load_served
 from fabric_fl.network.fabric.tools import nodes_version
-from fabric_fl.network.fabric.topology import Authority, Topology, names_of
+from fabric_fl.network.fabric.topology import Authority
 from fabric_fl.network.plan import load
 from fabric_fl.network.runner import Runner, runner_of
+from fabric_fl.network.store.served import served_stores
 from hlf.ca import CAClient, CAUnavailable
 from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.polling import poll_until
@@ -37,7 +39,6 @@ SOON = datetime.timedelta(days=30)
 _SECONDS = 120.0  # for one node to serve again
 _PAUSE_SECONDS = 0.2
 _ROUNDING_SECONDS = 2.0  # a program's start is known to the second
-_CA_TLS = "tls-cert.pem"  # the CA makes a new one at its start where it is missing
 
 
 @dataclass(frozen=True)
@@ -73,15 +74,20 @@ def renew(
         CAError: A Fabric CA rejected a request.
         NotReadyError: A restarted node did not respond in time. Calling this again completes the renewal.
     """
-    if load(Home.at(home)).engine == "devnet":
+    place, until = Home.at(home), datetime.datetime.now(datetime.UTC) + within
+    plan = load(place)
+    if plan.engine == "devnet":
         return Renewal((), (), ())  # its certificates last ten years
+    for member in plan.guests:
+        files = tuple(str(file.relative_to(place.root)) for file in guest.renew_identities(place, member, until))
+        return Renewal(files, (), (member.name,) if files else ())
     network = open_network(home, "peer", "osnadmin")
     with network.home.locked():
         supervisor = runner_of(network.home, network.plan.runtime)
         if not supervisor.is_running():
             up = network.home.command("network", "up")
             raise NetworkError("the network is down, and its CAs with it", remedy=f"{up} starts it.")
-        return _Renewer(network, supervisor, datetime.datetime.now(datetime.UTC) + within, notify).run()
+        return _Renewer(network, supervisor, until, notify).run()
 
 
 class _Renewer:
@@ -95,8 +101,8 @@ class _Renewer:
         self._supervisor = supervisor
         self._until = until
         self._notify = notify
-        plan = network.plan
-        self._own: Topology = network.topology.part(plan.here) if plan.here else network.topology
+        self._own = local_topology(network.plan, network.topology)
+        self._served = load_served(network.home, network.plan.consortium.chaincode)
         self._renewed: list[Path] = []
         self._restarted: list[str] = []
 
@@ -104,12 +110,11 @@ class _Renewer:
         """Renew the expiring certificates of local CAs, nodes and clients, and restart the affected processes."""
         plan = self._network.plan
         version = nodes_version(self._network.tools, plan.consortium, plan.runtime)
-        programs.write_configurations(self._own, self._layout, version)
+        programs.write_configurations(self._own, self._network.topology, self._layout, version)
         for authority in self._own.authorities:
             self._renew_authority(authority)
             self._renew_enrolments(authority)
-        for organisation in plan.organisations:
-            connections.write_trusted(plan.consortium.chaincode, organisation, self._layout)
+        write_connections(plan, self._network.topology, self._layout, self._served)
         self._restart_nodes()
         root = self._network.home.root
         clients = [
@@ -123,7 +128,7 @@ class _Renewer:
 
     def _renew_authority(self, authority: Authority) -> None:
         """Restart a CA so that it replaces its own expiring TLS certificate, without which it cannot renew others."""
-        path = self._layout.node(authority.name) / _CA_TLS
+        path = self._layout.node(authority.name) / TLS_CERTIFICATE
         if path.exists() and self._is_valid_long_enough(path):
             return
         path.unlink(missing_ok=True)
@@ -133,10 +138,7 @@ class _Renewer:
     def _renew_enrolments(self, authority: Authority) -> None:
         """Have one CA issue new certificates for those of its identities whose certificates expire soon."""
         network = self._network
-        wanted = enrolments(authority, network.topology, network.home)
-        for organisation in network.plan.organisations:
-            if organisation.name == authority.organisation:
-                wanted += chaincode_enrolments(organisation.name, names_of(organisation.chaincode), self._layout)
+        wanted = local_enrolments(authority, network.plan, network.topology, network.home)
         described = authority_of(authority, self._layout)
         client: CAClient | None = None
         for each in wanted:
@@ -148,8 +150,8 @@ class _Renewer:
                     each.enrollment_id,
                     secret_of(self._layout.secret(authority.name, each.enrollment_id)),
                     profile=profile,
-                    hosts=each.hosts if profile else (),
-                    key=_read_key(key),
+                    hosts=hosts_of(certificate) if profile else (),
+                    key=read_key(key),
                 )
                 write_atomically(certificate, signer.identity.certificate_pem)
                 self._renewed.append(certificate)
@@ -159,7 +161,7 @@ class _Renewer:
         return x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc > self._until
 
     def _restart_nodes(self) -> None:
-        """Restart each local orderer, chaincode process and peer that still runs with an old certificate.
+        """Restart each local orderer, chaincode process, peer and store that still runs with an old certificate.
 
         A process's start time is compared with its certificate files, so an interrupted renewal is completed too.
         """
@@ -176,16 +178,18 @@ class _Renewer:
             if self._started_before_certificates(orderer.name, [layout.node(orderer.name)]):
                 self._restart(orderer.name, lambda: True)
                 admission.orderer(orderer)
-        for organisation in plan.organisations:
-            process, trusted = f"{plan.consortium.chaincode}-{organisation.name}", layout.chaincode(organisation.name)
-            if self._started_before_certificates(process, [trusted / "server"]):
-                self._restart(process, lambda: True)
-            for peer in network.topology.peers_of(organisation.name):
-                if self._started_before_certificates(peer.name, [layout.node(peer.name), trusted / "client"]):
-                    # the cached build holds the peer's old client certificate; it is rebuilt automatically
-                    shutil.rmtree(layout.node(peer.name) / "data" / "externalbuilder" / "builds", ignore_errors=True)
-                    self._restart(peer.name, lambda: True)
-                    readiness.wait_until_ready(network.home, plan, _SECONDS, self._supervisor.startup_error)
+        for contract in contract_processes(plan, layout, self._served):
+            if self._started_before_certificates(contract.name, [layout.chaincode(contract.organisation) / "server"]):
+                self._restart(contract.name, lambda: True)
+        for peer in self._own.peers:
+            trusted = layout.chaincode(peer.organisation) / "client"
+            if self._started_before_certificates(peer.name, [layout.node(peer.name), trusted]):
+                self._restart(peer.name, lambda: True)
+                readiness.wait_until_ready(network.home, plan, _SECONDS, self._supervisor.startup_error)
+        for store in served_stores(plan, network.home):
+            places = [layout.node(store.name), network.home.organisation(store.organisation.name)]
+            if self._started_before_certificates(store.name, places):
+                self._restart(store.name, lambda: True)
 
     def _started_before_certificates(self, program: str, places: Iterable[Path]) -> bool:
         """Return whether a running process was started before one of its certificate files was last written."""
@@ -227,10 +231,3 @@ def _certificate_files(enrolment: Enrolment) -> Iterator[tuple[Path, Path, str]]
         yield next((enrolment.msp / "signcerts").glob("*.pem")), next((enrolment.msp / "keystore").iterdir()), ""
     if enrolment.tls is not None:
         yield enrolment.tls / "server.crt", enrolment.tls / "server.key", "tls"
-
-
-def _read_key(path: Path) -> ec.EllipticCurvePrivateKey:
-    """Read an elliptic-curve private key from a PEM file."""
-    key = serialization.load_pem_private_key(path.read_bytes(), None)
-    assert isinstance(key, ec.EllipticCurvePrivateKey)  # as `enrol_all` made it
-    return key

@@ -14,8 +14,9 @@ from fabric_fl.network.engine import GET_FABRIC, find_program
 from fabric_fl.network.errors import EngineError, NetworkChangedError, NoNetworkError
 from fabric_fl.network.fabric import contract_tls
 from fabric_fl.network.fabric.enrolment import ALL_ROLES
-from fabric_fl.network.fabric.package import VERSION, Package, package, rules_digest
+from fabric_fl.network.fabric.package import Package, package
 from fabric_fl.network.fabric.tools import ToolError, Tools
+from fl_chaincode.release import rules_digest, version_of
 from hlf import clientfiles
 from hlf.ca import CAClient
 from hlf.identity import SigningIdentity
@@ -177,7 +178,7 @@ class _Lifecycle:
         answer = json.loads(self._run(organisation, "querycommitted", "-C", self.channel, "-O", "json"))
         committed = {each["name"]: each["sequence"] for each in answer.get("chaincode_definitions", ())}
         sequence = committed.get(_CHAINCODE, 0) + 1
-        return ["-C", self.channel, "-n", _CHAINCODE, "-v", VERSION, "--sequence", str(sequence)]
+        return ["-C", self.channel, "-n", _CHAINCODE, "-v", version_of(rules_digest()), "--sequence", str(sequence)]
 
     def approve(self, organisation: _Organisation, contract: Package, definition: Sequence[str]) -> None:
         """Install the contract's package on an organisation's peer, and approve its chaincode definition."""

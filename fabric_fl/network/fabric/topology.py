@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
-from typing import Self
+from dataclasses import dataclass, field, replace
+from typing import Any, Self, TypeVar
 
 from fabric_fl.network.consortium import ORDERER_MSP_ID, Address, Consortium
 from fabric_fl.network.fabric.layout import Layout
@@ -14,43 +14,92 @@ from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.ports import free_ports
 
 ORDERER_ORGANISATION = "orderer"
+EVERY_INTERFACE = "0.0.0.0"  # noqa: S104 -- other companies' machines connect here
 _LOCAL_ENDPOINTS = ("operations", "admin")  # an orderer's endpoints that listen only on loopback
 _LOOPBACK = "127.0.0.1"
 _LOCAL = ("localhost", _LOOPBACK)
 
+_Node = TypeVar("_Node", bound="Node")
+
 
 @dataclass(frozen=True)
-class Authority:
+class Placement:
+    """Where a server is, apart from its published address.
+
+    Attributes:
+        listen: The interface and port on which it listens.
+        local: The address at which this machine's programs reach it.
+        former: Its earlier published addresses, which the channel's configuration may still name.
+    """
+
+    listen: Address
+    local: Address
+    former: tuple[Address, ...] = ()
+
+    @classmethod
+    def usual(cls, published: Address) -> Placement:
+        """Return the placement of a server that is where its address says: on loopback, or else on all interfaces."""
+        return cls(Address(_LOOPBACK if published.host in _LOCAL else EVERY_INTERFACE, published.port), published)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the placement as a dictionary that can be stored as JSON."""
+        return {"listen": str(self.listen), "local": str(self.local), "former": list(map(str, self.former))}
+
+    @classmethod
+    def from_json(cls, record: Mapping[str, Any]) -> Placement:
+        """Build a placement from the dictionary that `to_json` returns."""
+        listen, local, *former = map(Address.parse, (record["listen"], record["local"], *record["former"]))
+        return cls(listen, local, tuple(former))
+
+
+@dataclass(frozen=True)
+class Node:
+    """A server of Fabric's. `address` is the published one, and `placement` is None if it is the usual one."""
+
+    name: str
+    organisation: str
+    msp_id: str
+    address: Address
+    operations: Address
+    placement: Placement | None = field(default=None, kw_only=True)
+
+    @property
+    def listen(self) -> Address:
+        """The interface and port on which the node listens."""
+        return (self.placement or Placement.usual(self.address)).listen
+
+    @property
+    def local(self) -> Address:
+        """The address at which this machine's programs reach the node."""
+        return self.placement.local if self.placement else self.address
+
+    @property
+    def former(self) -> tuple[Address, ...]:
+        """The node's earlier published addresses."""
+        return self.placement.former if self.placement else ()
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """The names that the node's TLS certificate must have."""
+        return names_of(self.address, self.local)
+
+
+@dataclass(frozen=True)
+class Authority(Node):
     """An organisation's Fabric CA."""
 
-    name: str
-    organisation: str
-    msp_id: str
-    address: Address
-    operations: Address
-
 
 @dataclass(frozen=True)
-class Peer:
+class Peer(Node):
     """An organisation's peer. `place` is its index among all the consortium's peers, the same on every machine."""
 
-    name: str
-    organisation: str
-    msp_id: str
-    address: Address
-    operations: Address
     place: int
 
 
 @dataclass(frozen=True)
-class Orderer:
+class Orderer(Node):
     """A Raft orderer; `admin` is where osnadmin reaches it."""
 
-    name: str
-    organisation: str
-    msp_id: str
-    address: Address
-    operations: Address
     admin: Address
 
 
@@ -127,6 +176,11 @@ class Topology:
             orderers=tuple(orderers),
         )
 
+    @property
+    def nodes(self) -> tuple[Node, ...]:
+        """All CAs, peers and orderers."""
+        return (*self.authorities, *self.peers, *self.orderers)
+
     def part(self, organisations: Collection[str]) -> Self:
         """Return a copy of the topology with only the CAs, peers and orderers of the named organisations."""
         return type(self)(
@@ -169,19 +223,29 @@ def local_ports(consortium: Consortium) -> list[str]:
 
 def load_topology(consortium: Consortium, layout: Layout) -> Topology:
     """Return the topology of the network in a directory, with every port decided."""
-    return Topology.of(consortium, assign_ports(layout, consortium))
+    usual = Topology.of(consortium, assign_ports(layout, consortium))
+    records = json.loads(layout.placements.read_text()) if layout.placements.exists() else {}
+
+    def placed(nodes: tuple[_Node, ...]) -> tuple[_Node, ...]:
+        return tuple(
+            replace(node, placement=Placement.from_json(records[node.name])) if node.name in records else node
+            for node in nodes
+        )
+
+    return Topology(placed(usual.authorities), placed(usual.peers), placed(usual.orderers))
 
 
-def assign_ports(layout: Layout, consortium: Consortium) -> dict[str, int]:
+def assign_ports(layout: Layout, consortium: Consortium, *further: str) -> dict[str, int]:
     """Return a port for each of the nodes' loopback-only endpoints, such as a peer's operations service, by name.
 
     Free ports are chosen at the first call and saved in ports.json, so that later calls return the same ports.
+    `further` names other endpoints that need a port.
     """
-    names = local_ports(consortium)
+    names = [*local_ports(consortium), *further]
     known: dict[str, int] = json.loads(layout.ports.read_text()) if layout.ports.exists() else {}
     missing = [name for name in names if name not in known]
     if missing:
-        taken = {address.port for address in consortium.addresses().values()}
+        taken = {*known.values(), *(address.port for address in consortium.addresses().values())}
         fresh = [port for port in free_ports(len(missing) + len(taken)) if port not in taken]
         known |= dict(zip(missing, fresh, strict=False))
         make_private(layout.root)
@@ -189,11 +253,6 @@ def assign_ports(layout: Layout, consortium: Consortium) -> dict[str, int]:
     return {name: known[name] for name in names}
 
 
-def listen_host(address: Address) -> str:
-    """Return the interface to listen on: loopback for a localhost address, otherwise all interfaces."""
-    return _LOOPBACK if address.host in _LOCAL else "0.0.0.0"  # noqa: S104 -- other companies' machines connect here
-
-
-def names_of(address: Address) -> tuple[str, ...]:
-    """Return the subject alternative names for a node's TLS certificate: its host, localhost and the loopback IP."""
-    return tuple(dict.fromkeys((address.host, *_LOCAL)))
+def names_of(*addresses: Address) -> tuple[str, ...]:
+    """Return the subject alternative names for a server's TLS certificate: its hosts, localhost and the loopback IP."""
+    return tuple(dict.fromkeys((*(address.host for address in addresses), *_LOCAL)))

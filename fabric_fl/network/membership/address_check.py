@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from fabric_fl.blobs.drivers import driver_of
-from fabric_fl.network.consortium import Organisation
+from fabric_fl.network.consortium import Guest, Organisation
 from fabric_fl.network.errors import InvitationError
 
 Lookup = Callable[[str], Iterable[str]]
@@ -41,17 +41,18 @@ def addresses_of(host: str) -> list[str]:
         return []
 
 
-def newcomer_addresses(newcomer: Organisation, lookup: Lookup = addresses_of) -> list[NewcomerAddress]:
+def newcomer_addresses(newcomer: Organisation | Guest, lookup: Lookup = addresses_of) -> list[NewcomerAddress]:
     """Return a joining organisation's peer and blob store addresses, each classified as private or public.
 
     Raises:
         InvitationError: Its blob URL has a scheme that is not allowed, or is plain HTTP on a public host.
     """
-    listed = [_classify_address("peer", str(peer), peer.host, lookup) for peer in newcomer.peers]
+    peers = () if isinstance(newcomer, Guest) else newcomer.peers
+    listed = [_classify_address("peer", str(peer), peer.host, lookup) for peer in peers]
     return listed + list(_blob_store_addresses(newcomer.blobs, lookup) if newcomer.blobs else ())
 
 
-def reject_private_addresses(newcomer: Organisation, lookup: Lookup = addresses_of) -> None:
+def reject_private_addresses(newcomer: Organisation | Guest, lookup: Lookup = addresses_of) -> None:
     """Reject a newcomer whose addresses are loopback, private or unresolvable.
 
     Raises:

@@ -1,4 +1,4 @@
-"""Write consortium.yaml, or add or remove a member while preserving the file's comments."""
+"""Write consortium.yaml, or change a member while preserving the file's comments."""
 
 from __future__ import annotations
 
@@ -9,42 +9,59 @@ from typing import Any
 
 import yaml
 
-from fabric_fl.network.consortium import Batch, Consortium, Organisation
+from fabric_fl.network.consortium import GUEST_QUOTA_GB, Batch, Consortium, Guest, Organisation
 from fabric_fl.network.consortiumfile import SCHEMA, read_consortium
 from fabric_fl.network.errors import ConsortiumError
 
 
-def with_member(text: str, organisation: Organisation) -> str:
-    """Return the text of a consortium.yaml with an organisation added, keeping comments if the layout allows it.
+def with_member(text: str, member: Organisation | Guest) -> str:
+    """Return the text of a consortium.yaml with a member added, keeping comments if the layout allows it.
 
     Raises:
-        ConsortiumError: The text is not valid, or would not be with the organisation, e.g. because its name is taken.
+        ConsortiumError: The text is not valid, or would not be with the member, e.g. because its name is taken.
     """
-    before = read_consortium(text)
-    wanted = dataclasses.replace(before, organisations=(*before.organisations, organisation))
-    items = _entry_positions(text)
-    lines = text.splitlines(keepends=True)
-    if items:
-        indent, _, end = items[-1]
-        lines[end] = lines[end].rstrip("\r\n") + "\n"
-        lines[end + 1 : end + 1] = _organisation_yaml_lines(organisation, indent)
+    before, lines = read_consortium(text), text.splitlines(keepends=True)
+    if isinstance(member, Guest):
+        wanted, items = dataclasses.replace(before, guests=(*before.guests, member)), _entry_positions(text, "guests")
+    else:
+        wanted = dataclasses.replace(before, organisations=(*before.organisations, member))
+        items = _entry_positions(text, "organisations")
+    indent, _, end = items[-1] if items else (2, 0, len(lines) - 1)
+    lines[end] = lines[end].rstrip("\r\n") + ("\n" if items else "\nguests:\n")
+    lines[end + 1 : end + 1] = _member_yaml_lines(member, indent)
     return _text_or_regenerated("".join(lines), wanted)
 
 
 def without_member(text: str, name: str) -> str:
-    """Return the text of a consortium.yaml without an organisation.
+    """Return the text of a consortium.yaml without a member, and without the guests whose operator it is.
 
     Raises:
         ConsortiumError: The text is not valid.
     """
-    before = read_consortium(text)
-    kept = tuple(organisation for organisation in before.organisations if organisation.name != name)
-    items = _entry_positions(text)
-    lines = text.splitlines(keepends=True)
-    for organisation, (_, start, end) in zip(before.organisations, items, strict=False):
-        if organisation.name == name:
-            del lines[start : end + 1]
-    return _text_or_regenerated("".join(lines), dataclasses.replace(before, organisations=kept))
+    before, lines = read_consortium(text), text.splitlines(keepends=True)
+    kept = dataclasses.replace(
+        before,
+        organisations=tuple(each for each in before.organisations if each.name != name),
+        guests=tuple(each for each in before.guests if name not in (each.name, each.operator)),
+    )
+    gone = [range(start, end + 1) for member, (_, start, end) in _positions(text).items() if member not in kept.members]
+    lines = [line for number, line in enumerate(lines) if not any(number in span for span in gone)]
+    return _text_or_regenerated("".join(line for line in lines if kept.guests or not line.startswith("guests:")), kept)
+
+
+def with_store(text: str, name: str, url: str) -> str:
+    """Return the text of a consortium.yaml in which a member's `blobs` is `url`.
+
+    Raises:
+        ConsortiumError: The text is not valid.
+    """
+    before, lines = read_consortium(text), text.splitlines(keepends=True)
+    member = next(member for member in before.members if member.name == name)
+    if (position := _positions(text).get(member)) is not None:
+        indent, start, end = position
+        kept = [line.rstrip("\r\n") + "\n" for line in lines[start : end + 1] if not line.lstrip().startswith("blobs:")]
+        lines[start : end + 1] = [*kept, f"{' ' * indent}  blobs: {_scalar(url)}\n"]
+    return _text_or_regenerated("".join(lines), before.with_member(dataclasses.replace(member, blobs=url)))
 
 
 def render_consortium(consortium: Consortium) -> str:
@@ -61,7 +78,9 @@ def render_consortium(consortium: Consortium) -> str:
     if consortium.fabric is not None:
         lines.append(f"fabric: {json.dumps(dataclasses.asdict(consortium.fabric))}")
     lines.append("organisations:")
-    entries = [line for organisation in consortium.organisations for line in _organisation_yaml_lines(organisation, 2)]
+    entries = [line for organisation in consortium.organisations for line in _member_yaml_lines(organisation, 2)]
+    entries += ["guests:\n"] if consortium.guests else []
+    entries += [line for guest in consortium.guests for line in _member_yaml_lines(guest, 2)]
     return "\n".join(lines) + "\n" + "".join(entries)
 
 
@@ -80,16 +99,25 @@ def _text_or_regenerated(text: str, wanted: Consortium) -> str:
     return text
 
 
-def _entry_positions(text: str) -> list[tuple[int, int, int]]:
-    """Locate each item of the `organisations` list in the text of a consortium.yaml.
+def _positions(text: str) -> dict[Organisation | Guest, tuple[int, int, int]]:
+    """Return the result of `_entry_positions` by member, for both lists."""
+    consortium = read_consortium(text)
+    positions: dict[Organisation | Guest, tuple[int, int, int]] = {}
+    for key, members in (("organisations", consortium.organisations), ("guests", consortium.guests)):
+        positions |= dict(zip(members, _entry_positions(text, key), strict=False))
+    return positions
+
+
+def _entry_positions(text: str, key: str) -> list[tuple[int, int, int]]:
+    """Locate each item of the list `organisations` or `guests` in the text of a consortium.yaml.
 
     Returns:
         For each item, the column of its leading "-", and the numbers of its first and last line. The list is empty if
-        the YAML uses flow style (`[...]`).
+        the key is missing, or the YAML uses flow style (`[...]`).
     """
     root: Any = yaml.compose(text, Loader=yaml.SafeLoader)
-    sequence = next(value for name, value in root.value if name.value == "organisations")
-    if sequence.flow_style:
+    sequence = next((value for name, value in root.value if name.value == key), None)
+    if sequence is None or sequence.flow_style:
         return []
     lines = text.splitlines()
     return [
@@ -112,17 +140,20 @@ def _last_lines(node: Any) -> Iterator[int]:
             yield from _last_lines(part)
 
 
-def _organisation_yaml_lines(organisation: Organisation, indent: int) -> list[str]:
-    """Return the lines of an organisation's entry in consortium.yaml, as a list item indented by `indent` spaces."""
-    fields = {
-        "name": _scalar(organisation.name),
-        "msp_id": _scalar(organisation.msp_id),
-        "peers": _yaml_flow_list(organisation.peers),
-        "orderers": _yaml_flow_list(organisation.orderers) if organisation.orderers else "",
-        "ca": _scalar(str(organisation.ca)),
-        "chaincode": _scalar(str(organisation.chaincode)),
-        "blobs": _scalar(organisation.blobs) if organisation.blobs else "",
-    }
+def _member_yaml_lines(member: Organisation | Guest, indent: int) -> list[str]:
+    """Return the lines of a member's entry in consortium.yaml, as a list item indented by `indent` spaces."""
+    fields = {"name": _scalar(member.name), "msp_id": _scalar(member.msp_id)}
+    if isinstance(member, Guest):
+        quota = "" if member.quota_gb == GUEST_QUOTA_GB else str(member.quota_gb)
+        fields |= {"operator": _scalar(member.operator), "quota_gb": quota}
+    else:
+        fields |= {
+            "peers": _yaml_flow_list(member.peers),
+            "orderers": _yaml_flow_list(member.orderers) if member.orderers else "",
+            "ca": _scalar(str(member.ca)),
+            "chaincode": _scalar(str(member.chaincode)),
+        }
+    fields["blobs"] = _scalar(member.blobs) if member.blobs else ""
     lines = [f"{name}: {value}\n" for name, value in fields.items() if value]
     return [" " * indent + ("- " if number == 0 else "  ") + line for number, line in enumerate(lines)]
 

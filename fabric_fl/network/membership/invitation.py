@@ -21,12 +21,16 @@ from functools import cached_property
 from typing import Any, Self
 from urllib.parse import urlsplit
 
-from fabric_fl.network.consortium import Address, Organisation
+from fabric_protos.common import common_pb2
+
+from fabric_fl.network.consortium import Address, Guest, Organisation
 from fabric_fl.network.errors import InvitationError
 from hlf.identity import Identity, InvalidIdentity, SigningIdentity
 from hlf.osutil.http_client import is_loopback
+from hlf.protoutil import block_data_hash
 
 SCHEMA = 1
+_SCHEMA_WITH_GUESTS = 2  # Earlier releases then say that a newer one made the file, and not that it was changed.
 MAX_REQUEST_BYTES = 64 * 1024
 """Maximum size of a request file, in bytes."""
 MAX_ATTACHMENT = 4096
@@ -58,6 +62,8 @@ class Invitation:
         msp_id: MSP ID of the signer.
         certificate: Certificate of the signing administrator, in PEM.
         signature: Signature over all other fields, in base64.
+        config: The channel's newest configuration block, in base64, which a guest pins; "" on devnet.
+        store: URL of the inviting member's store if guests can upload into it; otherwise "".
     """
 
     guest: str
@@ -75,6 +81,8 @@ class Invitation:
     msp_id: str = ""
     certificate: str = ""
     signature: str = ""
+    config: str = ""
+    store: str = ""
 
     def signed(self, signer: SigningIdentity) -> Self:
         """Return the invitation with a member's signature."""
@@ -90,8 +98,12 @@ class Invitation:
 
     def to_bytes(self) -> bytes:
         """Return the contents of the invitation file, as canonical JSON."""
-        record = {"schema": SCHEMA, "kind": _INVITATION, **vars(self), "ends": self.ends.isoformat()}
-        return _canonical_json(record).encode()
+        schema = _SCHEMA_WITH_GUESTS if self.config else SCHEMA
+        record = {"schema": schema, "kind": _INVITATION, **vars(self), "ends": self.ends.isoformat()}
+        # Earlier releases signed invitations without these fields.
+        return _canonical_json(
+            {name: value for name, value in record.items() if value or name not in ("config", "store")}
+        ).encode()
 
     @classmethod
     def from_bytes(cls, content: bytes) -> Self:
@@ -139,27 +151,28 @@ class Request:
         contact: Its contact details; may be empty.
         entry: Its entry for consortium.yaml.
         root: The root of its certificates, in PEM; "" on devnet, which makes them.
+        pinned: For a guest, the result of `block_fingerprint` for the configuration block that it trusts; otherwise "".
     """
 
     invitation: str
     name: str
     contact: str
-    entry: Organisation
+    entry: Organisation | Guest
     root: str = ""
+    pinned: str = ""
 
     @property
     def text(self) -> str:
         """The content of the request file, which is also stored on the ledger."""
-        entry = {
-            "name": self.entry.name,
-            "msp_id": self.entry.msp_id,
-            "peers": [str(peer) for peer in self.entry.peers],
-            "ca": str(self.entry.ca),
-            "chaincode": str(self.entry.chaincode),
-            "blobs": self.entry.blobs,
-        }
+        entry: dict[str, object] = {"name": self.entry.name, "msp_id": self.entry.msp_id, "blobs": self.entry.blobs}
         texts = {name: getattr(self, name) for name in ("invitation", "name", "contact", "root")}
-        return _canonical_json({"schema": SCHEMA, "kind": _REQUEST, **texts, "entry": entry})
+        if isinstance(self.entry, Guest):
+            entry["operator"], texts["pinned"] = self.entry.operator, self.pinned
+        else:
+            peers = [str(peer) for peer in self.entry.peers]
+            entry |= {"peers": peers, "ca": str(self.entry.ca), "chaincode": str(self.entry.chaincode)}
+        schema = _SCHEMA_WITH_GUESTS if isinstance(self.entry, Guest) else SCHEMA
+        return _canonical_json({"schema": schema, "kind": _REQUEST, **texts, "entry": entry})
 
     @property
     def motion(self) -> str:
@@ -183,17 +196,9 @@ class Request:
         """
         record = _parse_invitation_or_request(content.encode() if isinstance(content, str) else content, _REQUEST)
         try:
-            entry = record["entry"]
-            organisation = Organisation(
-                name=_require_string(entry["name"]),
-                msp_id=_require_string(entry["msp_id"]),
-                peers=tuple(map(_parse_host_and_port, entry["peers"])),
-                ca=_parse_host_and_port(entry["ca"]),
-                chaincode=_parse_host_and_port(entry["chaincode"]),
-                blobs=None if entry["blobs"] is None else _require_string(entry["blobs"]),
-            )
-            texts = {name: _require_string(record[name]) for name in ("invitation", "name", "contact", "root")}
-            request = cls(entry=organisation, **texts)
+            entry = _parse_entry(record["entry"])
+            names = ("invitation", "name", "contact", "root", *(["pinned"] if isinstance(entry, Guest) else []))
+            request = cls(entry=entry, **{name: _require_string(record[name]) for name in names})
         except (TypeError, KeyError, ValueError, AttributeError) as error:
             raise InvitationError(_CHANGED) from error
         if not re.fullmatch("[0-9a-f]{64}", request.invitation):  # it becomes part of a path
@@ -201,6 +206,11 @@ class Request:
         if not request.name.strip() or not request.name.isprintable() or len(request.text) > MAX_ATTACHMENT:
             raise InvitationError(_CHANGED)
         return request
+
+
+def block_fingerprint(block: common_pb2.Block) -> str:
+    """Return a block's number and the SHA-256 of its content, as "NUMBER:DIGEST"."""
+    return f"{block.header.number}:{block_data_hash(block.data).hex()}"
 
 
 def may_be_sent_to(page: str, engine: str) -> bool:
@@ -247,7 +257,7 @@ def _parse_invitation_or_request(content: bytes, kind: str) -> dict[str, Any]:
         raise InvitationError(_CHANGED) from error
     if is_kind != kind:
         raise InvitationError(f"this file is no {kind}; it is {is_kind!r:.40}", remedy=f"Name the file of the {kind}.")
-    if schema != SCHEMA:
+    if schema not in (SCHEMA, _SCHEMA_WITH_GUESTS):
         raise InvitationError(
             f"a newer version of fabric-fl made this {kind}", remedy="Install the version that its sender has."
         )
@@ -261,7 +271,13 @@ def _require_string(value: Any) -> str:
     return value
 
 
-def _parse_host_and_port(text: Any) -> Address:
-    """Parse a "host:port" string from an invitation or a join request."""
-    host, _, port = _require_string(text).rpartition(":")
-    return Address(host, int(port))
+def _parse_entry(entry: Any) -> Organisation | Guest:
+    """Parse a newcomer's entry for consortium.yaml, as its request has it."""
+    name, msp_id = _require_string(entry["name"]), _require_string(entry["msp_id"])
+    if "operator" in entry:
+        return Guest(name, msp_id, _require_string(entry["operator"]), _require_string(entry["blobs"]))
+    ca, chaincode, *peers = (
+        Address.parse(_require_string(each)) for each in (entry["ca"], entry["chaincode"], *entry["peers"])
+    )
+    blobs = None if entry["blobs"] is None else _require_string(entry["blobs"])
+    return Organisation(name, msp_id, tuple(peers), ca, chaincode, blobs=blobs)

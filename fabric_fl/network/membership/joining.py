@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import dataclasses
 import re
 import tempfile
 import time
@@ -13,8 +14,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from fabric_fl.network import lifecycle
-from fabric_fl.network.consortium import Address, Organisation
+from fabric_protos.common import common_pb2
+
+from fabric_fl._store_urls import guest_url
+from fabric_fl.blobs.drivers import driver_of
+from fabric_fl.network import guest, lifecycle
+from fabric_fl.network.consortium import Address, Guest, Organisation
 from fabric_fl.network.consortiumfile import read_consortium
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import InvitationError, NoNetworkError, NotReadyError, OthersAwaitedError
@@ -23,11 +28,18 @@ from fabric_fl.network.fabric.channel import admin_environment, orderer_argument
 from fabric_fl.network.fabric.open_network import ExistingNetwork, open_network
 from fabric_fl.network.fabric.tools import ToolError
 from fabric_fl.network.membership.consortium_writer import with_member
-from fabric_fl.network.membership.invitation import Invitation, Request, may_be_sent_to
-from fabric_fl.network.plan import load
+from fabric_fl.network.membership.invitation import Invitation, Request, block_fingerprint, may_be_sent_to
+from fabric_fl.network.participantfile import write_participant_files
+from fabric_fl.network.plan import Plan, load, resolve_ports, save
+from fabric_fl.network.store.served import chosen_url
+from hlf.gateway import connect
+from hlf.gateway.errors import GatewayError
+from hlf.gateway.peer import channel_config
+from hlf.gateway.pinned_roots import PINNED_BLOCK
 from hlf.osutil import http_client
 from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.ports import free_ports
+from hlf.profile import ConnectionProfile
 
 _DEFAULT_PORTS = {"peers": 7051, "ca": 7054, "chaincode": 7052}
 _MAX_NAME_LENGTH = 40
@@ -41,6 +53,12 @@ def short_name(name: str) -> str:
     """Convert an organisation's name to a slug for files and addresses: "st-lukas" for "St. Lukas"."""
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode().lower()
     return re.sub("[^a-z0-9]+", "-", plain).strip("-")[:_MAX_NAME_LENGTH].strip("-")
+
+
+def _required_short_name(name: str) -> str:
+    if not (short := short_name(name)):
+        raise InvitationError(f"{name!r} has no letter from a to z", remedy="Add --name with such a name.")
+    return short
 
 
 def msp_id_of(short: str) -> str:
@@ -84,22 +102,15 @@ class Newcomer:
             name: Display name of the organisation.
             contact: Contact details at which the existing members can reach the organisation.
             host: The host name at which the members reach the organisation's nodes.
-            blobs: The URL from which the members download the organisation's model updates. Only Fabric needs it.
+            blobs: The URL from which the members download the organisation's model updates. On Fabric, an address on
+                `host` is chosen by default, and served to members only.
 
         Raises:
             ConsortiumError: The name is taken, or adding the organisation would make consortium.yaml invalid.
             EngineError: Fabric's programs are not found.
-            InvitationError: The name is unusable, `blobs` is missing, or the target folder holds another network.
+            InvitationError: The name is unusable, or the target folder holds another network.
         """
-        short = short_name(name)
-        if not short:
-            raise InvitationError(f"{name!r} has no letter from a to z", remedy="Add --name with such a name.")
-        if self._on_fabric and not blobs:
-            raise InvitationError(
-                "the others must be able to read your blobs, which are your updates",
-                remedy="Add --blobs URL: of a bucket, or of a web server that serves "
-                f"{shown(self._home.organisation(short) / 'blobs')}.",
-            )
+        short = _required_short_name(name)
         ports = (
             dict(zip(_DEFAULT_PORTS, free_ports(len(_DEFAULT_PORTS)), strict=True))
             if host == _LOCAL
@@ -114,12 +125,61 @@ class Newcomer:
             chaincode=places["chaincode"],
             blobs=blobs,
         )
+        if self._on_fabric and not blobs:
+            entry = dataclasses.replace(entry, blobs=chosen_url(entry))
         text = with_member(self._invitation.consortium, entry)
         root = self._create_certificates(text, entry) if self._on_fabric else ""
         return Request(self._invitation.digest, name, contact, entry, root)
 
-    def _create_certificates(self, text: str, entry: Organisation) -> str:
-        """Start the joining organisation's CA, have it issue the certificates, and return its root certificate."""
+    def prepare_as_guest(self, name: str, contact: str = "", blobs: str | None = None) -> Request:
+        """Create a guest's keys and profile, and return its request to join. The inviting member becomes its operator.
+
+        Args:
+            name: Display name of the organisation.
+            contact: Contact details at which the existing members can reach the organisation.
+            blobs: URL of the bucket in which it publishes; None to upload into its operator's store.
+
+        Raises:
+            ConsortiumError: The name is taken.
+            InvitationError: The name is unusable, the network cannot have guests, or there is no place for the blobs.
+        """
+        invitation, short = self._invitation, _required_short_name(name)
+        if not self._on_fabric or not invitation.config:
+            raise InvitationError(
+                "this invitation is to devnet, or from an earlier release, so it cannot make a guest",
+                remedy=f"Join without --guest, or ask {invitation.host} to upgrade and to invite you again.",
+            )
+        if not (driver_of(blobs) if blobs else invitation.store):
+            why = (
+                f"{blobs} is not a bucket"
+                if blobs
+                else f"{invitation.host} serves no store into which you could upload"
+            )
+            raise InvitationError(
+                f"a guest opens no port, and {why}",
+                remedy=f"Add --blobs with a bucket, such as s3://…, or have {invitation.host} run "
+                "`fabric-fl store move` before it invites you.",
+            )
+        operator = next(
+            each for each in read_consortium(invitation.consortium).organisations if each.msp_id == invitation.msp_id
+        )
+        msp_id = msp_id_of(short)
+        entry = Guest(short, msp_id, operator.name, blobs or guest_url(invitation.store, operator.msp_id, msp_id))
+        text, block = with_member(invitation.consortium, entry), base64.b64decode(invitation.config)
+        self._write_consortium(text)
+        plan = Plan("fabric", read_consortium(text), here=(short,))
+        with self._home.locked():
+            resolve_ports(self._home, plan)  # rejects a directory that holds another network
+            root = guest.create_identities(self._home, entry)
+            write_atomically(self._home.organisation(short) / PINNED_BLOCK, block)
+            guest.write_profile(self._home, plan, entry)
+            save(self._home, plan, plan)
+            write_participant_files(self._home, plan)
+        return Request(
+            invitation.digest, name, contact, entry, root, block_fingerprint(common_pb2.Block.FromString(block))
+        )
+
+    def _write_consortium(self, text: str) -> None:
         if self._file.exists() and read_consortium(self._file.read_text()) != read_consortium(text):
             raise InvitationError(
                 f"{shown(self._file)} describes another network",
@@ -127,6 +187,10 @@ class Newcomer:
             )
         self._file.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(self._file, text)
+
+    def _create_certificates(self, text: str, entry: Organisation) -> str:
+        """Start the joining organisation's CA, have it issue the certificates, and return its root certificate."""
+        self._write_consortium(text)
         with suppress(OthersAwaitedError):  # expected: the members have not admitted it yet
             lifecycle.up(
                 read_consortium(text), home=self._home.root, engine="fabric", here=(entry.name,), tell=self._notify
@@ -160,6 +224,8 @@ class Newcomer:
         """
         if not self._on_fabric:
             return self._is_on_devnet(request)
+        if isinstance(request.entry, Guest):
+            return self._is_served_as_guest(request)
         network = open_network(self._home.root, "peer", "configtxgen")
         self._import_certificates(network, request.entry.name)
         peer = network.topology.peers_of(request.entry.name)[0]
@@ -182,6 +248,21 @@ class Newcomer:
             remedy="Ask your IT department to allow connections from this machine to these addresses. "
             f"{self._invitation.host} can say whether they run.",
         ) from problem
+
+    def _is_served_as_guest(self, request: Request) -> bool:
+        """Return whether the operator's peer knows the guest as a member."""
+        profile = ConnectionProfile.load(self.profile(request))
+        try:
+            channel_config(profile)
+        except GatewayError as error:
+            if error.refuses_organisation:
+                return False
+            raise NotReadyError(
+                f"{self._invitation.host}'s peer cannot be reached at {profile.peer.address}",
+                remedy="Ask your IT department to allow connections from this machine to that address, or set "
+                f"`https_proxy`. {self._invitation.host} can say whether it runs.",
+            ) from error
+        return True
 
     def _is_on_devnet(self, request: Request) -> bool:
         """Return whether the local devnet lists the joining organisation as a member and has written its profile."""
@@ -207,7 +288,6 @@ class Newcomer:
     def begin(self, request: Request) -> Path:
         """Start the admitted organisation's nodes, register it on the ledger, and return its profile folder."""
         from fabric_fl.ledger import FLLedger
-        from hlf.gateway import connect
 
         if self._on_fabric:
             lifecycle.up(
@@ -215,6 +295,7 @@ class Newcomer:
                 home=self._home.root,
                 engine="fabric",
                 here=(request.entry.name,),
+                upgrade=False,
                 tell=self._notify,
             )
         profile = self.profile(request)

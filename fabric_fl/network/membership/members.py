@@ -13,30 +13,34 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from fabric_fl._store_urls import GUEST_URL
 from fabric_fl.errors import FabricFLError
-from fabric_fl.network import lifecycle
-from fabric_fl.network.consortium import INVITATION_DAYS
-from fabric_fl.network.consortiumfile import load_consortium, read_consortium
-from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.consortium import INVITATION_DAYS, Guest
+from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import InvitationError, NetworkError
 from fabric_fl.network.fabric import bootstrap_bundle
 from fabric_fl.network.fabric.config_signing import ChannelMembers, is_signed, part_of_newcomer, sign
-from fabric_fl.network.fabric.configupdate import orderer_owner_error, runs_orderers
+from fabric_fl.network.fabric.configupdate import guests_of, orderer_owner_error, runs_orderers
 from fabric_fl.network.fabric.open_network import open_network
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.membership import address_check
 from fabric_fl.network.membership.consortium_writer import render_consortium, with_member, without_member
-from fabric_fl.network.membership.invitation import Invitation, Request, may_be_sent_to
-from fabric_fl.network.plan import load, load_requested
+from fabric_fl.network.membership.invitation import Invitation, Request, block_fingerprint, may_be_sent_to
+from fabric_fl.network.membership.reconfiguring import reconfigure
+from fabric_fl.network.plan import load
+from fabric_fl.network.store.served import served_stores
 from fl_chaincode.records import ACTIVE, ADMIT, DISMISS, ON_THE_CHANNEL, Motion
+from hlf.channel.channelconfig import ChannelConfig
+from hlf.channel.configvalidator import is_configuration
+from hlf.gateway.peer import query_own_peers
+from hlf.gateway.pinned_roots import block_by_number, newest_config_block
 from hlf.mspdir import make_private
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
-from hlf.osutil.textfile import edit_text, read_text
 from hlf.profile import ConnectionProfile
 
 if TYPE_CHECKING:
@@ -70,6 +74,11 @@ class MembershipProposal:
     def name(self) -> str:
         """The organisation's display name."""
         return self.request.name if self.request else self.subject
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether the proposal is to admit a guest, which runs no node and gets no vote."""
+        return self.request is not None and isinstance(self.request.entry, Guest)
 
     @cached_property
     def words(self) -> tuple[str, ...]:
@@ -106,7 +115,16 @@ class Members:
         self._home = Home.at(home or self._profile.folder.parent)
         self._ledger = ledger
         self._notify = notify
-        self._on_fabric = load(self._home).engine == "fabric"
+        plan = load(self._home)
+        self._on_fabric, self._is_guest = plan.engine == "fabric", bool(plan.guests)
+        self._query = partial(query_own_peers, self._profile, "qscc")
+
+    def _require_operator(self) -> None:
+        if self._is_guest:
+            raise InvitationError(
+                f"{self._profile.msp_id} is a guest, and guests do not decide who is a member",
+                remedy="Ask your operator.",
+            )
 
     @cached_property
     def _channel_members(self) -> ChannelMembers:
@@ -126,6 +144,7 @@ class Members:
             page: URL of the inviting member's web interface, to which the invited organisation can post its join
                 request.
         """
+        self._require_operator()
         plan = load(self._home)
         own = self._ledger.participant(self._profile.msp_id)
         invitation = Invitation(
@@ -148,6 +167,12 @@ class Members:
                     for authority in network.topology.authorities
                 ),
                 genesis=base64.b64encode(network.layout.genesis.read_bytes()).decode(),
+                config=base64.b64encode(
+                    newest_config_block(self._query, plan.consortium.channel).SerializeToString()
+                ).decode(),
+                store=next(
+                    (each.url for each in served_stores(plan, self._home) if each.organisation.msp_id == own.msp_id), ""
+                ),
             )
         invitation = invitation.signed(self._profile.admin)
         make_private(self._invitation_path(invitation.digest).parent)
@@ -287,9 +312,11 @@ class Members:
         Raises:
             InvitationError: The joining organisation has private or unresolvable addresses, and `inside` is false.
         """
+        self._require_operator()
         request = question.request
         if request is None:
             return self.dismiss(question.subject)
+        operator = self._checked_operator(request)
         if self._on_fabric and not inside and not self.has_agreed(question):
             address_check.reject_private_addresses(request.entry)
         if inside:  # a vote after the majority is not recorded on the ledger
@@ -302,8 +329,47 @@ class Members:
                 change = self._channel_members.admission(now, request.entry, request.root)
                 signature = sign(change, self._profile.admin)
         return self._ledger.vote_on_motion(
-            request.motion, ADMIT, request.entry.msp_id, attachment=request.text, signature=signature
+            request.motion, ADMIT, request.entry.msp_id, attachment=request.text, signature=signature, operator=operator
         )
+
+    def _checked_operator(self, request: Request) -> str | None:
+        """Return the MSP ID of a guest's operator, after checking what the guest has pinned; None for other newcomers.
+
+        A guest has its configuration block from the inviting member only, so each voter vouches for it.
+
+        Raises:
+            InvitationError: The guest has another block than this member's peer, or the network cannot have guests.
+            ConsortiumError: Its operator is no member.
+        """
+        if not isinstance(request.entry, Guest):
+            return None
+        plan = load(self._home)
+        if not self._on_fabric or not plan.here:
+            raise InvitationError(
+                "a network on one machine has no guests", remedy=f"{request.name} joins again, without --guest."
+            )
+        if request.entry not in plan.consortium.guests:
+            with_member(render_consortium(plan.consortium), request.entry)
+        self._check_pinned_block(request, plan.consortium.channel)
+        return plan.consortium.operator_of(request.entry).msp_id
+
+    def _check_pinned_block(self, request: Request, channel: str) -> None:
+        newest, number = newest_config_block(self._query, channel), request.pinned.partition(":")[0]
+        is_known = number.isascii() and number.isdecimal() and int(number) <= newest.header.number
+        block = block_by_number(self._query, channel, int(number)) if is_known else None
+        if block is None or not is_configuration(block) or block_fingerprint(block) != request.pinned:
+            raise InvitationError(
+                f"{request.name} was given other certificates of the members than the channel has",
+                remedy=f"Do not agree. Call {request.name}, say that its invitation is false, and invite it yourself.",
+            )
+        # From an old configuration, a former majority could lead the guest to roots that the channel never had.
+        then, now = ChannelConfig.from_block(block), ChannelConfig.from_block(newest)
+        operators = [set(each.organizations) - set(guests_of(each.config)) for each in (then, now)]
+        if operators[0] != operators[1] and request.entry.msp_id not in now.organizations:
+            raise InvitationError(
+                f"the members have changed since {request.name} was invited",
+                remedy=f"Invite it again: `fabric-fl invite {request.entry.name}`. It joins in a new folder.",
+            )
 
     def _confirmation_path(self, request: Request) -> Path:
         """Return the path of the file which records that this member has accepted a newcomer's private addresses."""
@@ -328,6 +394,7 @@ class Members:
         Raises:
             InvitationError: There is no such member.
         """
+        self._require_operator()
         known = {participant.msp_id for participant in self._ledger.participants()}
         if msp_id not in {*known, *self._ledger.consortium().organisations}:
             raise InvitationError(f"{msp_id} is not a member", remedy="`fabric-fl consortium show` lists the members.")
@@ -398,7 +465,9 @@ class Members:
         Returns:
             For each change that cannot be completed yet, a sentence that says what it is waiting for.
         """
-        known = load(self._home).consortium.msp_ids
+        if self._is_guest:  # It learns of new members from the ledger.
+            return []
+        known = [member.msp_id for member in load(self._home).consortium.members]
         gone = {each.msp_id for each in self._ledger.participants() if each.status != ACTIVE}
         decided = [each.motion for each in self.questions(decided=True) if each.motion and each.motion.carried]
         open_ = [
@@ -462,25 +531,29 @@ class Members:
         """
         request = Request.from_text(motion.attachment or "")
         newcomer = request.entry
-        if newcomer.msp_id in load(self._home).consortium.msp_ids:
+        consortium = load(self._home).consortium
+        if any(member.msp_id == newcomer.msp_id for member in consortium.members):
             return ""
-        if self._on_fabric:
-            if not self._has_confirmed(motion, request):
-                try:
-                    address_check.reject_private_addresses(newcomer)
-                except InvitationError as error:
-                    command = f"fabric-fl consortium agree {newcomer.msp_id} --inside"
-                    return f"{error.message}. Your programs connect to them only after you confirm this: `{command}`."
+        command = f"fabric-fl consortium agree {newcomer.msp_id} --inside"
+        if isinstance(newcomer, Guest):
+            if motion.operator not in consortium.msp_ids:  # Its operator has left.
+                return ""
+            share = GUEST_URL.fullmatch(newcomer.blobs)
+            if share and share["operator"] == self._profile.msp_id and not self._has_agreed_to(motion, request):
+                return f"{request.name} wants to upload into your store. It can once you have agreed: `{command}`."
+        if self._on_fabric and not self._has_confirmed(motion, request):
+            try:
+                address_check.reject_private_addresses(newcomer)
+            except InvitationError as error:
+                return f"{error.message}. Your programs connect to them only after you confirm this: `{command}`."
+        if self._on_fabric and not isinstance(newcomer, Guest):
             if all(each.msp_id != newcomer.msp_id for each in self._ledger.participants()):
                 there = "run `fabric-fl join invitation.fl` there"
                 return f"{request.name} is a member. Its own machine must get ready: {there}."
             network = open_network(self._home.root)
-            grown = dataclasses.replace(
-                network.plan.consortium, organisations=(*network.plan.consortium.organisations, newcomer)
-            )
-            topology = load_topology(grown, network.layout)
+            topology = load_topology(consortium.with_member(newcomer), network.layout)
             bootstrap_bundle.store_certificates(part_of_newcomer(newcomer, request.root), topology, network.layout)
-        self._reconfigure_network(lambda text: with_member(text, newcomer))
+        reconfigure(self._home, lambda text: with_member(text, newcomer), self._notify)
         return ""
 
     def _has_confirmed(self, motion: Motion, request: Request) -> bool:
@@ -489,42 +562,27 @@ class Members:
         That is allowed if this member has voted to admit the organisation, if this member's operator has confirmed the
         addresses, or if another member's peer already has a private address.
         """
-        me, file = self._profile.msp_id, self._confirmation_path(request)
-        if me in motion.votes or (file.exists() and file.read_text(encoding="utf-8") == request.text):
-            return True
-        return address_check.is_private(each for each in load(self._home).consortium.organisations if each.msp_id != me)
+        others = (each for each in load(self._home).consortium.organisations if each.msp_id != self._profile.msp_id)
+        return self._has_agreed_to(motion, request) or address_check.is_private(others)
+
+    def _has_agreed_to(self, motion: Motion, request: Request) -> bool:
+        file = self._confirmation_path(request)
+        return self._profile.msp_id in motion.votes or (
+            file.exists() and file.read_text(encoding="utf-8") == request.text
+        )
 
     def _remove_member(self, msp_id: str) -> str:
         """Remove a dismissed organisation from the local network."""
-        members = load(self._home).consortium.organisations
+        members = load(self._home).consortium.members
         gone = [organisation for organisation in members if organisation.msp_id == msp_id]
         if self._on_fabric and gone and msp_id != self._profile.msp_id:
-            self._reconfigure_network(lambda text: without_member(text, gone[0].name))
+            for guest in (each for each in members if isinstance(each, Guest) and each.operator == gone[0].name):
+                self._notify(
+                    f"{guest.name} was a guest of {gone[0].name}, and remains a member that can read. Agree on another "
+                    f"operator, or run `fabric-fl consortium dismiss {guest.msp_id}`."
+                )
+            reconfigure(self._home, lambda text: without_member(text, gone[0].name), self._notify)
         return ""
-
-    def _reconfigure_network(self, change: Callable[[str], str]) -> None:
-        """Apply a change to consortium.yaml, and bring the running network into line with it, as `network up` does."""
-        requested = load_requested(self._home)
-        file = self._home.root.parent / "network" / "consortium.yaml"
-        if not file.exists():
-            text = change(render_consortium(requested.consortium))
-            file.parent.mkdir(exist_ok=True)
-            write_atomically(file, text)
-        elif load_consortium(file) == requested.consortium:
-            text = change(read_text(file))
-            write_atomically(file, edit_text(file.read_bytes(), change))
-        else:
-            text = change(render_consortium(requested.consortium))
-            self._notify(f"{shown(file)} is not this network's and stays as it is. Change the file that is.")
-        lifecycle.up(
-            read_consortium(text),
-            home=self._home.root,
-            engine=requested.engine,
-            memory=requested.memory,
-            chaincodes=requested.chaincodes,
-            here=requested.here,
-            tell=self._notify,
-        )
 
 
 def _proposal_from_motion(motion: Motion, needed: int) -> MembershipProposal | str:
@@ -542,6 +600,8 @@ def _proposal_from_motion(motion: Motion, needed: int) -> MembershipProposal | s
         request = Request.from_text(motion.attachment)
     except InvitationError as error:
         return f"{cannot}, because its request cannot be read: {error.message}"
+    if isinstance(request.entry, Guest) != (motion.operator is not None):
+        return f"{cannot}: it differs from its request in whether the newcomer is a guest"
     if request.entry.msp_id != motion.subject:
         return f"{cannot}: its request is from another organisation"
     return MembershipProposal(motion, request, motion.subject, needed)

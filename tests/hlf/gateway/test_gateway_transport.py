@@ -1,10 +1,13 @@
 """Gateway connections with high latency, proxies, TLS client certificates and external signing devices."""
 
 import datetime
+import select
 import socket
+import socketserver
+import threading
 import time
 from concurrent import futures
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import grpc
@@ -72,13 +75,47 @@ def test_a_link_with_400_ms_latency_connects_at_the_first_attempt():
     assert time.monotonic() - begin < 20  # five round trips, and all the time that a busy machine takes
 
 
-def test_proxy_variables_are_ignored_for_peers(monkeypatch):
+def test_proxy_variables_are_ignored_for_peers_on_loopback(monkeypatch):
     with socket.socket() as dead:
         dead.bind(("127.0.0.1", 0))
         for name in ("http_proxy", "https_proxy", "grpc_proxy"):
             monkeypatch.setenv(name, f"http://127.0.0.1:{dead.getsockname()[1]}")
         with serving() as port:
             assert call(port) == b"x"
+
+
+@pytest.mark.parametrize("is_inspected", [False, True], ids=["a tunnel", "a proxy with the company's certificate"])
+def test_a_peer_whose_name_only_the_proxy_knows_is_reached_through_it(is_inspected, tmp_path, monkeypatch):
+    """The server stands for the far end of the tunnel, or for a proxy that inspects TLS."""
+    (tmp_path / "company.pem").write_bytes(ROOT)
+    members_root = CertificateAuthority.create("ca", "org2").certificate_pem if is_inspected else ROOT
+    with serving(hosts=("peer.invalid",)) as port, tunnel_to(port) as proxy:
+        monkeypatch.setenv("https_proxy", f"http://127.0.0.1:{proxy}")
+        monkeypatch.setenv("no_proxy", "")
+        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "company.pem") if is_inspected else "")
+        with open_channel(Endpoint("peer0", "peer.invalid:7051", members_root)) as channel:
+            assert channel.unary_unary("/a/b")(b"x", timeout=60) == b"x"
+
+
+@contextmanager
+def tunnel_to(port):
+    """Yield the port of an HTTP proxy whose every tunnel leads to another port."""
+
+    class Tunnel(socketserver.BaseRequestHandler):
+        def handle(self):
+            assert self.request.recv(1000).startswith(b"CONNECT peer.invalid:7051 ")
+            with socket.create_connection(("127.0.0.1", port)) as far, suppress(OSError):
+                self.request.sendall(b"HTTP/1.0 200 OK\r\n\r\n")
+                other = {far: self.request, self.request: far}
+                while data := (ready := select.select(list(other), [], [])[0][0]).recv(65536):
+                    other[ready].sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Tunnel) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            yield server.server_address[1]
+        finally:
+            server.shutdown()
 
 
 def test_the_client_certificate_is_sent_for_mutual_tls():

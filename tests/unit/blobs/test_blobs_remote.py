@@ -128,7 +128,7 @@ def test_tls_error_names_its_cause(tmp_path, host, end, known, said):
 
 
 def test_hanging_server_times_out_once_and_is_not_asked_repeatedly(tmp_path, monkeypatch):
-    monkeypatch.setattr(remote, "_TIMEOUT_S", 0.5)
+    monkeypatch.setattr(remote, "TIMEOUT_S", 0.5)
     with closing(socket.create_server(("127.0.0.1", 0))) as silent:
         store = BlobStore(f"http://127.0.0.1:{silent.getsockname()[1]}/blobs", cache=tmp_path / "cache")
         with pytest.raises(BlobUnavailableError, match="did not answer"):

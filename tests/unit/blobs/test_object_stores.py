@@ -23,7 +23,7 @@ from fabric_fl.blobs import (
     StoreWaitError,
     object_stores,
 )
-from fabric_fl.jobs.stores import other_stores, own_store
+from fabric_fl.jobs.stores import NamedStores, own_store
 from hlf.profile import ParticipantFile
 
 BLOB = b"a model"
@@ -304,7 +304,7 @@ def test_two_companies_have_each_their_own_server_and_credentials(application, s
         )
         settings = ParticipantFile.load(tmp_path / "participant.json")
         assert "secret" not in repr(settings)
-        own, others = own_store(settings), other_stores(settings)
+        own, others = own_store(settings), NamedStores(settings)
         others["Org2MSP"].put(BLOB)
         path = BlobReader(own, others).fetch(DIGEST, len(BLOB), ["Org2MSP"])
         assert path.is_relative_to(tmp_path / "private")

@@ -6,8 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from fabric_fl.blobs.errors import BlobUnreachableError
-from fabric_fl.blobs.remote import Remote
+from fabric_fl.blobs import BlobStore, BlobUnreachableError
 
 
 @contextmanager
@@ -40,10 +39,10 @@ def serving(location):
 def test_a_redirect_to_another_program_on_a_private_address_is_not_followed(scheme):
     with serving("") as (inside, asked), serving(f"{scheme}://{inside}/moved") as (store, _):
         with pytest.raises(BlobUnreachableError, match="no public https address"):
-            Remote(f"http://{store}", None, None, {}).has("0" * 64)
+            BlobStore(f"http://{store}").has("0" * 64)
         assert asked == []
 
 
 def test_a_redirect_within_the_store_is_followed():
     with serving("/moved") as (store, _):
-        assert Remote(f"http://{store}", None, None, {}).has("0" * 64)
+        assert BlobStore(f"http://{store}").has("0" * 64)

@@ -74,7 +74,7 @@ def test_no_round_waits_for_the_upload_of_a_state(tmp_path, monkeypatch):
                 wait_for(lambda: ledger.latest_model(TASK).j == 3, 100)
             put(store, filesystem, source, path)
 
-        monkeypatch.setattr("fabric_fl.blobs.remote._TIMEOUT_S", 100.0)
+        monkeypatch.setattr("fabric_fl.blobs.remote.TIMEOUT_S", 100.0)
         monkeypatch.setattr(Remote, "_put", put_later)
         consortium.run(seconds=300)
 

@@ -21,6 +21,7 @@ from fabric_fl.network.docker import composefile
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.engine import FabricEngine
 from fabric_fl.network.supervision import render
+from fl_chaincode.release import rules_digest
 
 CHAINCODE = Path(__file__).parents[3] / "chaincode"
 
@@ -48,7 +49,7 @@ ONLY_IN_DOCKER = {
 }
 # What is said in different words and means the same.
 IN_OTHER_WORDS = {
-    ("command", "python -m fl_chaincode"): "fl-chaincode",  # the same entry point, by the image's script
+    ("command", f"python fabric/contract/{rules_digest()}"): "fl-chaincode",  # The image is the copy of the rules.
 }
 
 

@@ -14,7 +14,8 @@ from fabric_fl.network import Consortium
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric import connections, programs
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.package import package, rules_digest
+from fabric_fl.network.fabric.package import package
+from fl_chaincode.release import RELEASE, rules_digest
 
 BUILDER = Path(programs.__file__).with_name("ccaas_builder") / "bin"
 
@@ -27,7 +28,7 @@ def files(archive: bytes) -> dict[str, bytes]:
 def test_a_package_holds_a_name_a_digest_and_nothing_else():
     outer = files(package("fl", "ab12").content)
 
-    assert json.loads(outer["metadata.json"]) == {"label": "fl_1.0", "type": "ccaas"}
+    assert json.loads(outer["metadata.json"]) == {"label": f"fl_{RELEASE}+ab12", "type": "ccaas"}
     inner = files(outer["code.tar.gz"])
     assert {name: json.loads(content) for name, content in inner.items()} == {
         "chaincode.json": {"name": "fl", "source": "ab12"}
@@ -89,7 +90,7 @@ def test_release_puts_in_address_and_keys_that_are_this_peers_own(built, tmp_pat
     client.mkdir(parents=True)
     for name, text in (("server.key", "KEY"), ("server.crt", "CERTIFICATE"), ("ca.crt", "ROOT")):
         (client / name).write_text(text)
-    connections.write_trusted("fl", own, layout)
+    connections.write_trusted("fl", own.name, own.chaincode, layout)
 
     run(
         "release",

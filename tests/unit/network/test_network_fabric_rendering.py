@@ -17,6 +17,7 @@ from fabric_fl.network.fabric.engine import FabricEngine
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology, assign_ports, local_ports
 from fabric_fl.network.supervision import render
+from fl_chaincode.release import RELEASE
 
 
 @pytest.fixture
@@ -90,7 +91,7 @@ def test_no_secret_is_in_a_command_an_environment_or_a_file_that_others_can_read
     shown = repr(programs) + render(home, programs)
     assert not any(secret in shown for secret in secrets)
     for path in home.root.rglob("*"):
-        if path.is_file() and any(secret in path.read_text() for secret in secrets):
+        if path.is_file() and any(secret.encode() in path.read_bytes() for secret in secrets):
             assert stat.S_IMODE(path.stat().st_mode) == 0o600, path
 
 
@@ -167,7 +168,7 @@ def test_a_chaincode_process_shows_its_certificate_and_asks_for_the_peers(engine
 
     environment = programs["fl-org2"].environment
     assert environment["CHAINCODE_ID"] == programs["fl-org1"].environment["CHAINCODE_ID"]
-    assert environment["CHAINCODE_ID"].startswith("fl_1.0:")
+    assert environment["CHAINCODE_ID"].startswith(f"fl_{RELEASE}+")
     assert environment["CHAINCODE_TLS_DISABLED"] == "false"
     assert environment["CHAINCODE_TLS_KEY"] == "fabric/chaincode/org2/server/server.key"
     assert environment["CHAINCODE_CLIENT_CA_CERT"] == "fabric/chaincode/org2/server/ca.crt"

@@ -1,6 +1,8 @@
 """`up` waits for a newcomer's peer that fetches a long chain, and for no organisation that has yet to upgrade."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -9,9 +11,10 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.tools import ToolError
+from hlf.gateway import EndorseError, EvaluateError
 
 DENIED = "Error: received bad response, status 500: access denied for [GetChainInfo][fl]"
-PEER = SimpleNamespace(name="peer0-org5", organisation="org5", msp_id="Org5MSP", address="localhost:7051")
+PEER = SimpleNamespace(name="peer0-org5", organisation="org5", msp_id="Org5MSP", local="localhost:7051")
 BLOCKS = 2000
 
 
@@ -71,3 +74,21 @@ def test_an_organisation_that_has_not_approved_is_waited_for_only_at_the_foundin
     else:
         readiness.wait_until_ready(*arguments)
         assert [line.partition(".")[0] for line in told] == ["org3 has yet to upgrade the contract"]
+
+
+@pytest.mark.parametrize("is_written_elsewhere", [True, False])
+def test_founders_that_start_at_the_same_moment_all_succeed(tmp_path, clock, monkeypatch, is_written_elsewhere):
+    def evaluate(_):
+        if not (is_written_elsewhere and clock.now):
+            raise EvaluateError("FL-CONSORTIUM-MISSING")
+
+    def submit(_):
+        raise EndorseError("ProposalResponsePayloads do not match")
+
+    gateway = MagicMock()
+    gateway.__enter__().network().contract.return_value = SimpleNamespace(evaluate=evaluate, submit=submit)
+    monkeypatch.setattr("hlf.gateway.connect", lambda _: gateway)
+
+    with nullcontext() if is_written_elsewhere else pytest.raises(EndorseError, match="do not match"):
+        readiness.init_consortium(Home.at(tmp_path), Plan("fabric", Consortium.default(2)))
+    assert clock.now == (1 if is_written_elsewhere else 6)

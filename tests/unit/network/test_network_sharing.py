@@ -310,9 +310,9 @@ def test_other_organisations_may_be_added_or_removed_on_separate_machines(tmp_pa
     save(home, fewer, fewer)
     assert resolve_ports(home, asked) == asked
 
-    moved = tuple(replace(organisation, ca=Address("elsewhere", 1)) for organisation in CONSORTIUM.organisations)
+    renamed = tuple(replace(each, msp_id=f"New{each.msp_id}") for each in CONSORTIUM.organisations)
     without_itself = replace(asked, consortium=replace(CONSORTIUM, organisations=CONSORTIUM.organisations[1:]))
-    for other in (replace(asked, consortium=replace(CONSORTIUM, organisations=moved)), without_itself):
+    for other in (replace(asked, consortium=replace(CONSORTIUM, organisations=renamed)), without_itself):
         with pytest.raises(NetworkChangedError):
             resolve_ports(home, other)
 

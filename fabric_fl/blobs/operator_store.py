@@ -1,0 +1,83 @@
+"""A guest's share of its operator's store, into which it uploads in parts. `network.store.server` has the protocol."""
+
+from __future__ import annotations
+
+import http
+import io
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+from fsspec.asyn import sync
+
+from fabric_fl.blobs.errors import BlobStoreError, StoreFullError, StoreWaitError
+from fabric_fl.blobs.remote import transfer_timeout
+from fabric_fl.blobs.web_server import WebServer
+
+_PART = 4 * 1024 * 1024
+_MAX_REASON_BYTES = 200
+
+
+class OperatorStore(WebServer):
+    """A web server that also takes this organisation's uploads. An upload that broke continues where it stopped."""
+
+    def _send(self, digest: str, source: Path | bytes, size: int) -> Iterator[int]:
+        """Upload what the store lacks of a blob, and yield the size of each part except the last."""
+
+        def put(data: bytes, place: str, count: int) -> int | None:
+            headers = {"Content-Range": f"bytes {place}/{size}"}
+            request = partial(_put, data=data, headers=headers, size=count)
+            offset: int | None = self._write(lambda system, url: sync(system.loop, request, system, url), digest, count)
+            return offset
+
+        sent, start = 0, put(b"", "*", 0)
+        with io.BytesIO(source) if isinstance(source, bytes) else source.open("rb") as file:
+            while start is not None:
+                if start > sent:
+                    yield start - sent
+                file.seek(sent := start)
+                data = file.read(_PART)
+                end = sent + len(data)
+                start = put(data, f"{sent}-{end - 1}", size if end == size else len(data))  # The last is hashed, too.
+                if start is not None and start < end:
+                    raise StoreWaitError(f"the blob store {self} has lost a part of {digest}")
+
+    def _pipe(self, filesystem: Any, path: str, data: bytes) -> None:
+        """Replace a note."""
+        sync(filesystem.loop, _put, filesystem, path, data, {}, len(data))
+
+    def _write_error(self, error: BaseException) -> BlobStoreError:
+        """Convert the store's refusal of an upload to the matching `BlobStoreError`."""
+        if not isinstance(error, aiohttp.ClientResponseError):
+            return super()._write_error(error)
+        if error.status == http.HTTPStatus.INSUFFICIENT_STORAGE:
+            return StoreFullError(
+                f"the blob store {self} is full: {error.message}",
+                remedy="Ask your operator to raise your `quota_gb` in its consortium.yaml, or to delete old blobs. "
+                "Then run the command again: it continues where it stopped.",
+            )
+        if error.status == http.HTTPStatus.FORBIDDEN:
+            return StoreWaitError(
+                f"{self} does not let this organisation write",
+                remedy="Ask your operator to run `fabric-fl consortium follow`. A running job continues automatically.",
+            )
+        return StoreWaitError(f"{self} answers with status {error.status}: {error.message}")
+
+
+async def _put(filesystem: Any, url: str, data: bytes, headers: dict[str, str], size: int) -> int | None:
+    """Send one request, with time for `size` bytes; return where the upload continues, or None if it is complete."""
+    session = await filesystem.set_session()
+    options = {**filesystem.kwargs, "headers": headers, "timeout": aiohttp.ClientTimeout(total=transfer_timeout(size))}
+    async with session.put(
+        filesystem.encode_url(url), data=io.BytesIO(data), allow_redirects=False, **options
+    ) as answer:
+        if answer.status == http.HTTPStatus.ACCEPTED:
+            return int(answer.headers["Upload-Offset"])
+        if answer.status != http.HTTPStatus.OK:
+            reason = (await answer.content.read(_MAX_REASON_BYTES)).decode(errors="replace")
+            raise aiohttp.ClientResponseError(
+                answer.request_info, (), status=answer.status, message=ascii(reason)[1:-1]
+            )
+    return None

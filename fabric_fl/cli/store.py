@@ -1,0 +1,70 @@
+"""`fabric-fl store`: move and serve the store from which the other members read your organisation's blobs."""
+
+from __future__ import annotations
+
+import logging
+import re
+from pathlib import Path
+
+import click
+
+from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import open_session, with_profile
+
+_FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
+
+
+@click.group(cls=Group)
+def store() -> None:
+    """Move and serve your organisation's blob store."""
+
+
+@store.command()
+@click.argument("url", required=False)
+@click.option("--external", is_flag=True, help="Your own web server answers at URL, so `network up` serves nothing.")
+@click.option("--replaces", metavar="URL", help="On a channel that others operate: the address that they know so far.")
+@with_profile
+@with_output
+def move(url: str | None, external: bool, replaces: str | None, profile: Path, out: Output) -> None:
+    """Give your store the address URL, and publish it on the ledger. The other members need not change anything.
+
+    An https:// address is served beside your peer, to members only. Without URL, one on your peer's host is chosen.
+    """
+    from fabric_fl.network.directory import Home
+    from fabric_fl.network.store.moving import check_url, move_store
+
+    home = Home.containing(profile)
+    if home is not None and replaces is not None:
+        raise click.UsageError("Leave --replaces out: the former address is taken from consortium.yaml.")
+    if home is not None:
+        name = profile.resolve().name
+        url = move_store(home, name, url, lambda line: click.echo(line, err=True), is_external=external)
+    elif url is None:
+        raise click.UsageError("Name the address at which `fabric-fl store serve` or your bucket can be reached.")
+    else:
+        check_url(url)
+        with open_session(profile) as session:
+            session.ledger.publish_store(url, replaces=replaces)
+    out.text(f"Your store is at {url}. `fabric-fl doctor` checks that it can be read there.", {"url": url})
+
+
+@store.command()
+@click.option("--listen", default="0.0.0.0:7053", show_default=True, metavar="HOST:PORT", help="Where to listen.")
+@click.option("--tls-cert", required=True, type=_FILE, help="The server's certificate, from your Fabric CA.")
+@click.option("--tls-key", required=True, type=_FILE, help="Its private key.")
+@click.option("--guests", type=_FILE, help="A JSON file with the bytes that each guest may upload, by MSP ID.")
+@with_profile
+def serve(listen: str, tls_cert: Path, tls_key: Path, guests: Path | None, profile: Path) -> None:
+    """Serve your folder of blobs to the channel's present members, and log who reads what.
+
+    `network up` runs this for you. Run it yourself on a channel that others operate.
+    """
+    from fabric_fl.network.consortium import HOST_AND_PORT, Address
+    from fabric_fl.network.store import server
+    from hlf.profile import ConnectionProfile
+
+    if not re.fullmatch(HOST_AND_PORT, listen) or Address.parse(listen).port > 65535:
+        raise click.BadParameter(f"{listen!r} is not HOST:PORT", param_hint="--listen")
+    logging.getLogger("fabric_fl.network.store").setLevel(logging.INFO)
+    server.serve(ConnectionProfile.load(profile), Address.parse(listen), tls_cert, tls_key, guests)

@@ -1,0 +1,179 @@
+"""What a member needs to read other members' stores: their present addresses, and TLS with its Fabric identity."""
+
+from __future__ import annotations
+
+import ipaddress
+import json
+import logging
+import math
+import os
+import socket
+import ssl
+import threading
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from urllib.parse import urlsplit
+
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from fabric_fl._store_urls import GUEST_URL, guest_url, moved
+from fabric_fl.blobs.drivers import driver_of
+from fabric_fl.errors import FabricFLError
+from fl_chaincode.records import StoreAddress
+from hlf.profile import ConnectionProfile, ParticipantFile, ProfileError
+
+_FRESH_S = 10.0
+"""Seconds for which the addresses from the ledger are used without asking again."""
+_QUERY_S = 5.0
+_CA_FILE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # OpenSSL itself reads SSL_CERT_FILE.
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class Location:
+    """Where a store is.
+
+    Attributes:
+        owner: The MSP ID of its member.
+        url: Its URL or folder.
+        is_unconfirmed: Whether only the ledger names this host. Another member chose it, so in a private network it
+            must prove with a member's certificate that it is a store, and not another server of this organisation.
+    """
+
+    owner: str
+    url: str
+    is_unconfirmed: bool = False
+
+
+class StoreAccess:
+    """Finds and authenticates the members' stores for one organisation. Without a profile, it knows only the settings.
+
+    Args:
+        settings: The organisation's participant.json, beside its connection profile.
+    """
+
+    def __init__(self, settings: ParticipantFile) -> None:
+        self._settings = settings
+        self._addresses: dict[str, StoreAddress] = {}
+        self._asked_at = -math.inf
+        self._declined: set[str] = set()
+        self._lock = threading.Lock()
+
+    def locate(self, msp_id: str, configured: str | None) -> Location | None:
+        """Return where a member's store is now, given what participant.json says; None if nothing says so.
+
+        An address on the ledger fills a gap, and replaces one of that store's former addresses. Any other setting, such
+        as a folder or a mirror, stays in force.
+        """
+        if configured is not None and "://" not in configured:
+            return Location(msp_id, configured)
+        url = self._current(msp_id, configured)
+        if url is None or url == configured:
+            return None if url is None else Location(msp_id, url)
+        is_new_host = configured is None or urlsplit(url).hostname != urlsplit(configured).hostname
+        if url.startswith("https://") or driver_of(url):
+            return Location(msp_id, url, is_unconfirmed=is_new_host)
+        if url.startswith("http://") and not is_new_host:
+            return Location(msp_id, url)
+        if url not in self._declined:
+            self._declined.add(url)
+            _log.warning(
+                "%s has published the store %s. To use it, write it into `stores` of participant.json", msp_id, url
+            )
+        return None if configured is None else Location(msp_id, configured)
+
+    def published(self) -> tuple[str, ...]:
+        """Return the MSP IDs of the members whose addresses have been read from the ledger so far."""
+        return tuple(self._addresses)
+
+    def published_url(self, msp_id: str) -> str | None:
+        """Return the address that a member has published; None if the ledger has none, or cannot be read."""
+        address = self._published().get(msp_id)
+        return address.url if address else None
+
+    def tls(self, location: Location) -> ssl.SSLContext:
+        """Return a context that shows this organisation's certificate, and trusts the members' and the usual roots."""
+        parts = urlsplit(location.url)
+        if location.is_unconfirmed and _is_private(parts.hostname or ""):
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        else:
+            context = ssl.create_default_context()
+            for file in filter(None, map(os.environ.get, _CA_FILE_VARIABLES)):
+                with suppress(OSError):  # It may be meant for another program.
+                    context.load_verify_locations(file)
+        if self._profile is None:
+            return context
+        # With their roots, the other members could collect the password of this member's server.
+        for root in self._member_roots(self._profile, location.owner if parts.username else None):
+            context.load_verify_locations(cadata=root)
+        for certificate, key in self._profile.identity_files():
+            with suppress(OSError):  # The key is another certificate's.
+                context.load_cert_chain(certificate, key, password=b"")
+                break
+        return context
+
+    def _current(self, msp_id: str, configured: str | None) -> str | None:
+        url, published = configured, self._published()
+        if (address := published.get(msp_id)) is not None:
+            url = moved(configured, address.url, address.former) if configured else address.url
+        share = GUEST_URL.fullmatch(url or "")
+        if share and (host := published.get(share["operator"])) and host.url.startswith("https://"):
+            return guest_url(moved(share["store"], host.url, host.former), share["operator"], share["guest"])
+        return url
+
+    def _published(self) -> dict[str, StoreAddress]:
+        """Return the addresses on the ledger; the last known ones while no peer answers."""
+        with self._lock:
+            if self._profile is not None and time.monotonic() > self._asked_at + _FRESH_S:
+                try:
+                    records = json.loads(self._query_addresses(self._profile))
+                    known = (StoreAddress(each["msp_id"], each["url"], tuple(each["former"])) for each in records)
+                    self._addresses = {address.msp_id: address for address in known}
+                except (FabricFLError, ValueError, KeyError, TypeError) as error:
+                    _log.debug("the stores' addresses cannot be read from the ledger: %s", error)
+                self._asked_at = time.monotonic()
+            return self._addresses
+
+    def _query_addresses(self, profile: ConnectionProfile) -> bytes:
+        """Ask the own peers, or another member's if they lack the contract: digests expose a false address."""
+        from hlf.gateway import EvaluateError, connect
+        from hlf.gateway.peer import query_own_peers
+
+        try:
+            return query_own_peers(profile, self._settings.chaincode, "stores:List")
+        except EvaluateError as error:
+            if "FL-FUNCTION-UNKNOWN" in error.message:  # The channel's contract is of an earlier release.
+                raise
+        with connect(profile) as gateway:
+            contract = gateway.network(self._settings.channel).contract(self._settings.chaincode)
+            return contract.new_proposal("stores:List").evaluate(timeout=_QUERY_S)
+
+    @cached_property
+    def _profile(self) -> ConnectionProfile | None:
+        try:
+            return None if self._settings.file is None else ConnectionProfile.load(self._settings.file.parent)
+        except ProfileError:
+            return None
+
+    @staticmethod
+    def _member_roots(profile: ConnectionProfile, only: str | None) -> set[str]:
+        """Return the TLS roots of all members or of one, in PEM, from the profile and from the channel."""
+        from hlf.gateway.peer import channel_config
+
+        peers = profile.channel_peers if only is None else profile.organisations.get(only, ())
+        roots = {peer.tls_ca_certs for peer in peers if peer.tls_ca_certs}
+        with suppress(FabricFLError):
+            msps = [msp for msp in channel_config(profile).msps.msps.values() if only in (None, msp.msp_id)]
+            roots |= {root.public_bytes(Encoding.PEM) for msp in msps for root in msp.tls_root_certs}
+        return {root.decode() for root in roots}
+
+
+def _is_private(host: str) -> bool:
+    try:
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):  # Only a proxy knows it.
+        return False
+    return not all(ipaddress.ip_address(str(address[0]).partition("%")[0]).is_global for *_, address in found)

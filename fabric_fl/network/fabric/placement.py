@@ -1,0 +1,64 @@
+"""Work out where this machine's nodes listen and are reached locally; behind NAT, that is not where others see them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+
+from fabric_protos.common import configuration_pb2
+
+from fabric_fl.network.consortium import Address
+from fabric_fl.network.fabric.configupdate import config_of
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.topology import EVERY_INTERFACE, Placement, Topology, assign_ports
+from fabric_fl.network.plan import Plan
+from hlf.mspdir import make_private
+from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.tunnel import is_this_machine
+
+
+def write_placements(plan: Plan, layout: Layout) -> None:
+    """Record the placement of each node that has another than the usual one, for `load_topology`."""
+    topology = Topology.of(plan.consortium, assign_ports(layout, plan.consortium))
+    fields = {address: field for field, address in plan.consortium.addresses().items()}
+    founded = dict(_founding_addresses(topology, layout))
+    placements = {}
+    for node in topology.nodes:
+        former = [founded.get(node.name, node.address), *map(Address.parse, plan.former_of(fields.get(node.address)))]
+        is_own = not plan.here or node.organisation in plan.here
+        usual = Placement.usual(node.address)
+        now = placement_of(node.address, plan) if is_own else usual
+        placement = replace(now, former=tuple(each for each in dict.fromkeys(former) if each != node.address))
+        if placement != usual:
+            placements[node.name] = placement.to_json()
+    if placements or layout.placements.exists():
+        make_private(layout.root)
+        write_atomically(layout.placements, json.dumps(placements, indent=2) + "\n")
+
+
+def placement_of(published: Address, plan: Plan) -> Placement:
+    """Return where a server of this machine listens, and where this machine's programs reach it."""
+    listen = dict(plan.listen).get(published.port)
+    if listen is None:
+        usual = Placement.usual(published)
+        return (
+            usual if is_this_machine(published.host) else Placement(usual.listen, Address("localhost", published.port))
+        )
+    return Placement(listen, Address("localhost", listen.port) if listen.host == EVERY_INTERFACE else listen)
+
+
+def _founding_addresses(topology: Topology, layout: Layout) -> Iterator[tuple[str, Address]]:
+    """Yield each orderer's name with its address in the channel's first block, at which a new peer starts."""
+    if not layout.genesis.exists():
+        return
+    groups = config_of(layout.genesis.read_bytes()).channel_group.groups["Orderer"].groups
+    for authority in topology.authorities:
+        if authority.msp_id in groups:
+            endpoints = configuration_pb2.OrdererAddresses.FromString(
+                groups[authority.msp_id].values["Endpoints"].value
+            )
+            for orderer, address in zip(
+                topology.orderers_of(authority.organisation), endpoints.addresses, strict=False
+            ):
+                yield orderer.name, Address.parse(address)

@@ -1,0 +1,60 @@
+"""Pass the operator's proxy to the nodes and to Fabric's tools, for those other members that it leads to."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.topology import Topology
+from hlf.mspdir import write_private
+from hlf.osutil.tunnel import EXEMPTION_VARIABLES, PROXY_VARIABLES, Route, configured_proxy, route_to
+
+_MAX_PROBES = 16
+
+
+def write_proxy_settings(
+    topology: Topology, own: Topology, layout: Layout, environ: Mapping[str, str] = os.environ
+) -> None:
+    """Choose the route to each node on another machine, and record the choice.
+
+    The shell's proxy variables are remembered, so that a later command without them keeps the network connected. An
+    empty `https_proxy` removes them.
+    """
+    shell = {name: environ[name] for name in (*PROXY_VARIABLES, *EXEMPTION_VARIABLES) if name in environ}
+    before = _read(layout)
+    if not shell.keys() & set(PROXY_VARIABLES):
+        shell = before.get("shell", {})
+    if not shell and not layout.proxy.exists():
+        return
+    remote = [str(node.address) for node in (*topology.peers, *topology.orderers) if node not in own.nodes]
+    proxy, direct = configured_proxy(shell), remote
+    if proxy.startswith("http://"):  # Fabric's programs support no other kind.
+        with ThreadPoolExecutor(_MAX_PROBES) as pool:
+            routes = dict(zip(remote, pool.map(lambda address: route_to(address, shell), remote), strict=True))
+        direct = [address for address in remote if _is_direct(address, routes, before.get("routes", {}))]
+    exempt = [*direct, *(str(address) for node in own.nodes for address in (node.address, node.local))]
+    nodes = {"HTTPS_PROXY": proxy, "NO_PROXY": ",".join(dict.fromkeys(exempt))} if direct != remote else {}
+    chosen = {address: "" if address in direct else proxy for address in remote}
+    write_private(layout.proxy, json.dumps({"shell": shell, "routes": chosen, "nodes": nodes}, indent=2).encode())
+
+
+def _is_direct(address: str, routes: Mapping[str, Route], before: Mapping[str, str]) -> bool:
+    """Return whether to reach a node directly. One that is down keeps its proxy, or gets the route of the others."""
+    if routes[address].is_certain:
+        return routes[address].proxy is None
+    others = [route.proxy is None for route in routes.values() if route.is_certain]
+    if others:
+        return all(others) and not before.get(address)
+    return not before.get(address) and routes[address].proxy is None
+
+
+def proxy_environment(layout: Layout) -> dict[str, str]:
+    """Return the proxy variables for Fabric's programs; none if they reach all members directly."""
+    return _read(layout).get("nodes", {})
+
+
+def _read(layout: Layout) -> dict[str, dict[str, str]]:
+    return json.loads(layout.proxy.read_text()) if layout.proxy.exists() else {}

@@ -1,0 +1,154 @@
+"""Keep a copy of the contract's rules for each digest, so that installing a release changes nothing that runs.
+
+`.network/fabric/contract/DIGEST` holds the chaincode package and the source that belongs to it. `served.json` names the
+copies that have a process: that of the committed definition, and that of an upgrade which awaits its majority.
+"""
+
+from __future__ import annotations
+
+import configparser
+import json
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import hlf
+from fabric_fl.network.directory import Home
+from fabric_fl.network.fabric.enrolment import write_dir_atomically
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.package import VERSION, Package, package
+from fl_chaincode import release
+from hlf.mspdir import make_private
+from hlf.osutil.atomic_write import write_atomically
+
+_PACKAGE = "package.tgz"
+_MAIN = "import sys\n\nfrom fl_chaincode.__main__ import main\n\nsys.exit(main())\n"
+_HLF_FILES = ("__init__.py", "_moved.py", "import_aliases.py")
+_IS_EARLIER_RELEASE = "import importlib.util as u, sys; sys.exit(u.find_spec('fl_chaincode.release') is not None)"
+
+
+@dataclass(frozen=True)
+class Rules:
+    """One version of the contract that this machine has.
+
+    Attributes:
+        package: Its chaincode package.
+        python: For rules up to 0.3.0, which have no copy, the interpreter whose installed contract runs; otherwise "".
+    """
+
+    package: Package
+    python: str = ""
+
+    @classmethod
+    def installed(cls, name: str) -> Rules:
+        """Return the rules of the installed fabric-fl, for the chaincode with this name."""
+        return cls(package(name, release.rules_digest()))
+
+    @property
+    def has_copy(self) -> bool:
+        """Whether the rules run from a copy of their source."""
+        return self.package.version != VERSION
+
+    @property
+    def command(self) -> tuple[str, ...]:
+        """The command that serves these rules, in the network's directory."""
+        if not self.has_copy:
+            return (self.python, "-m", "fl_chaincode")
+        return (sys.executable, str(Layout.relative().contracts / self.package.source))
+
+    def is_still_installed(self) -> bool:
+        """Return whether the interpreter of rules without a copy still has a release that could be theirs."""
+        try:
+            return (
+                subprocess.run([self.python, "-c", _IS_EARLIER_RELEASE], capture_output=True, check=False).returncode
+                == 0
+            )
+        except OSError:
+            return False
+
+
+@dataclass(frozen=True)
+class Served:
+    """The rules for which this machine runs a process.
+
+    Attributes:
+        current: Those of the committed definition; None if this machine does not have them.
+        upgrade: Those that its organisations have approved for the next definition; None if there are none.
+    """
+
+    current: Rules | None
+    upgrade: Rules | None = None
+
+    def __iter__(self) -> Iterator[Rules]:
+        return (rules for rules in (self.current, self.upgrade) if rules is not None)
+
+
+def load_served(home: Home, name: str) -> Served:
+    """Return the rules that a network serves. A new network starts with the installed ones."""
+    layout = Layout.of(home)
+    if not _record(layout).exists():
+        save_served(home, Served(_rules_without_copy(home, name) or Rules.installed(name)))
+    record = json.loads(_record(layout).read_text())
+
+    def rules(digest: str | None) -> Rules | None:
+        if digest is None:
+            return None
+        found = Package.read(layout.contracts / digest / _PACKAGE)
+        return Rules(found, record["python"] if found.version == VERSION else "")
+
+    return Served(rules(record["current"]), rules(record["upgrade"]))
+
+
+def save_served(home: Home, served: Served) -> None:
+    """Record which rules a network serves. Rules that are new to it must be the installed ones, and are copied."""
+    layout = Layout.of(home)
+    make_private(layout.contracts)
+    for rules in served:
+        write_dir_atomically(layout.contracts / rules.package.source, partial(_write_copy, rules))
+    record = {
+        "current": served.current and served.current.package.source,
+        "upgrade": served.upgrade and served.upgrade.package.source,
+        "python": served.current.python if served.current else "",
+    }
+    write_atomically(_record(layout), json.dumps(record, indent=2) + "\n", durable=True)
+
+
+def delete_unused_copies(home: Home, served: Served) -> None:
+    """Delete the copies of rules that no process serves any more."""
+    used = {rules.package.source for rules in served}
+    for folder in Layout.of(home).contracts.iterdir():
+        if folder.is_dir() and folder.name not in used:
+            shutil.rmtree(folder)
+
+
+def _record(layout: Layout) -> Path:
+    return layout.contracts / "served.json"
+
+
+def _write_copy(rules: Rules, folder: Path) -> None:
+    make_private(folder)
+    (folder / _PACKAGE).write_bytes(rules.package.content)
+    if not rules.has_copy:
+        return
+    files = {name.replace("hlf.chaincode/", "hlf/chaincode/"): path for name, path in release.source_files().items()}
+    files |= {f"hlf/{name}": Path(hlf.__file__).with_name(name) for name in _HLF_FILES}
+    for name, path in files.items():
+        make_private((folder / name).parent)
+        shutil.copyfile(path, folder / name)
+    (folder / "__main__.py").write_text(_MAIN)
+
+
+def _rules_without_copy(home: Home, name: str) -> Rules | None:
+    """Return the rules that a release up to 0.3.0 has deployed from this directory, if one has."""
+    path = Layout.of(home).package(name)
+    if not path.exists() or (deployed := Package.read(path)).version != VERSION:
+        return None
+    programs = configparser.ConfigParser(interpolation=None)
+    programs.read(home.supervisor_config)
+    commands = [shlex.split(section.get("command", "").replace("%%", "%")) for section in programs.values()]
+    return Rules(deployed, next((each[0] for each in commands if each[1:] == ["-m", "fl_chaincode"]), sys.executable))

@@ -1,0 +1,99 @@
+"""Decide which rules of the contract a machine approves and serves.
+
+An organisation approves only rules that it has. The process of an approved upgrade runs beside the current one, and
+Fabric calls it from the block that commits its definition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from fabric_fl.network.errors import UpgradeError
+from fabric_fl.network.fabric.deployment import Definition, Deployment
+from fabric_fl.network.fabric.package import VERSION
+from fabric_fl.network.fabric.rules import Rules, Served
+from fl_chaincode import release
+
+
+def release_of(version: str) -> tuple[int, ...]:
+    """Return the release in the version of a chaincode definition; () up to 0.3.0, which named none."""
+    match = release.VERSION.fullmatch(version)
+    return tuple(map(int, match["release"].split("."))) if match else ()
+
+
+def described(version: str) -> str:
+    """Return the version of a chaincode definition as people read it, such as "0.4.0 (15550f94)"."""
+    match = release.VERSION.fullmatch(version)
+    if match is None:
+        return "0.3.0 or earlier" if version == VERSION else version
+    return f"{match['release']} ({match['digest'][:8]})"
+
+
+def deploy_contract(
+    deployment: Deployment,
+    served: Served,
+    installed: Rules,
+    serve: Callable[[Served], None],
+    notify: Callable[[str], None],
+    is_requested: bool | None = None,
+) -> Served:
+    """Approve the committed definition and any due upgrade, commit it if a majority has, and return what to serve.
+
+    Args:
+        deployment: Acts for this machine's organisations.
+        served: The rules that this machine has served so far.
+        installed: The rules of the installed release.
+        serve: Copies rules and starts their process, which must precede their approval.
+        notify: Receives the announcement of an upgrade.
+        is_requested: Whether to approve the installed rules; None to do so only if they are of a later release.
+
+    Raises:
+        UpgradeError: The requested upgrade leads to an earlier release.
+        NotReadyError: A step did not succeed in time.
+    """
+    name = installed.package.name
+    if not deployment.committed(name).sequence:
+        serve(Served(installed))
+        deployment.deploy(installed.package)
+    followed, current = None, None
+    while (committed := deployment.committed(name)) != followed:  # Another machine may commit one meanwhile.
+        followed, current = committed, _follow_committed(deployment, committed, served, installed, serve)
+    if is_requested and release_of(installed.package.version) < release_of(committed.version):
+        raise UpgradeError(
+            f"the channel runs the contract {described(committed.version)}, and the installed one is earlier: "
+            f"{described(installed.package.version)}",
+            remedy="Install the later release. An earlier contract cannot read all records of a later one.",
+        )
+    upgrade = pending_upgrade(deployment, committed, served)
+    newest = max(release_of(committed.version), release_of(upgrade.package.version) if upgrade else ())
+    is_due = release_of(installed.package.version) > newest if is_requested is None else is_requested
+    if is_due and installed != upgrade and installed.package.version != committed.version:
+        notify(f"Upgrading the contract from {described(committed.version)} to {described(installed.package.version)}.")
+        upgrade = installed
+    if upgrade is None:
+        return Served(current)
+    deployment.install(upgrade.package)  # Its peers can only then be told where the process is.
+    serve(Served(current, upgrade))
+    return Served(upgrade) if deployment.propose(upgrade.package, committed.sequence + 1) else Served(current, upgrade)
+
+
+def pending_upgrade(deployment: Deployment, committed: Definition, served: Served) -> Rules | None:
+    """Return the upgrade that this machine has approved for the next definition, if there is one."""
+    is_approved = served.upgrade is not None and deployment.has_approved(served.upgrade.package, committed.sequence + 1)
+    return served.upgrade if is_approved else None
+
+
+def _follow_committed(
+    deployment: Deployment, committed: Definition, served: Served, installed: Rules, serve: Callable[[Served], None]
+) -> Rules | None:
+    """Approve the committed definition if this machine has its rules, and return them; otherwise return None."""
+    known: list[Rules] = [*served, installed]
+    rules = next((each for each in known if each.package.version == committed.version), None)
+    if rules is None:
+        return None
+    if not rules.has_copy:  # The definition does not say which rules it means, so only an earlier approval counts.
+        return rules if deployment.has_approved(rules.package, committed.sequence) else None
+    if rules not in served:
+        serve(Served(rules, served.upgrade))
+    deployment.deploy(rules.package)
+    return rules

@@ -1,0 +1,39 @@
+"""Change consortium.yaml for the operator, and bring the running network into line with it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from fabric_fl.network import lifecycle
+from fabric_fl.network.consortiumfile import load_consortium, read_consortium
+from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.membership.consortium_writer import render_consortium
+from fabric_fl.network.plan import load_requested
+from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.textfile import edit_text, read_text
+
+
+def reconfigure(home: Home, change: Callable[[str], str], notify: Callable[[str], None]) -> None:
+    """Apply a change to the text of consortium.yaml, and run `network up` as before, but approve no upgrade."""
+    requested = load_requested(home)
+    file = home.root.parent / "network" / "consortium.yaml"
+    if not file.exists():
+        text = change(render_consortium(requested.consortium))
+        file.parent.mkdir(exist_ok=True)
+        write_atomically(file, text)
+    elif load_consortium(file) == requested.consortium:
+        text = change(read_text(file))
+        write_atomically(file, edit_text(file.read_bytes(), change))
+    else:
+        text = change(render_consortium(requested.consortium))
+        notify(f"{shown(file)} is not this network's and stays as it is. Change the file that is.")
+    lifecycle.up(
+        read_consortium(text),
+        home=home.root,
+        engine=requested.engine,
+        memory=requested.memory,
+        chaincodes=requested.chaincodes,
+        here=requested.here,
+        upgrade=False,
+        tell=notify,
+    )

@@ -1,0 +1,170 @@
+"""Serve a folder of blobs over mutual TLS to the channel's members, take guests' uploads, and log who read what.
+
+``GET /DIGEST`` returns a blob or a range of it. A guest sends ``PUT /OPERATOR/guests/GUEST/DIGEST`` with
+``Content-Range: bytes FIRST-LAST/SIZE``, or with ``bytes */SIZE`` and no body to ask where to continue. The answer is
+200 once the store has the blob, and otherwise 202 with that position in ``Upload-Offset``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import json
+import logging
+import re
+import ssl
+from collections import defaultdict
+from functools import cache, partial
+from pathlib import Path
+
+from aiohttp import web
+from aiohttp.abc import AbstractAccessLogger
+from aiohttp.typedefs import Handler, Middleware
+
+from fabric_fl.network.consortium import Address
+from fabric_fl.network.errors import NetworkError, PortTakenError
+from fabric_fl.network.store.guest_uploads import GuestFolder, QuotaExceededError, WrongContentError
+from fabric_fl.network.store.readers import Readers
+from hlf.identity import Identity
+from hlf.profile import ConnectionProfile
+
+_PATH = re.compile(
+    r"(/.*/guests/(?P<guest>[A-Za-z0-9][\w.-]*)|.*)/((?P<digest>[0-9a-f]{64})|(?P<note>alive-[0-9a-f]{32}))"
+)
+_RANGE = re.compile(r"bytes (\*|(?P<start>[0-9]{1,18})-[0-9]{1,18})/(?P<size>[0-9]{1,18})")
+_MAX_PART_BYTES = 8 * 1024 * 1024
+_MAX_NOTE_BYTES = 1024
+_PART_S = 300.0
+_PARALLEL_PARTS = 4
+_READER = "reader"
+
+_log = logging.getLogger(__name__)
+
+
+def serve(
+    profile: ConnectionProfile, listen: Address, certificate: Path, key: Path, guests: Path | None = None
+) -> None:
+    """Serve an organisation's blobs until the process is asked to stop. It listens once it knows the members.
+
+    Args:
+        profile: The organisation's profile, whose `store` must be a folder.
+        listen: The interface and the port.
+        certificate: The server's TLS certificate.
+        key: Its private key.
+        guests: A JSON file with each guest's quota in bytes, by MSP ID. It is read for every upload.
+
+    Raises:
+        NetworkError: The store is not a folder, or the certificate or the key cannot be used.
+        PortTakenError: The server cannot listen.
+    """
+    folder = profile.participant.store
+    if "://" in folder:
+        raise NetworkError(f"{profile.msp_id}'s store is not a folder", remedy="A bucket needs no server.")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.minimum_version, tls.verify_mode = ssl.TLSVersion.TLSv1_3, ssl.CERT_REQUIRED
+    try:
+        tls.load_cert_chain(certificate, key)
+    except OSError as error:
+        raise NetworkError(
+            f"{certificate} and {key} cannot be used: {error}", remedy="Name a certificate and its key, both in PEM."
+        ) from error
+    readers = Readers(profile, tls)
+    readers.start()
+    application = web.Application(client_max_size=_MAX_PART_BYTES + 1, middlewares=[_members_only(readers)])
+    store = _Store(Path(folder), guests)
+    application.add_routes([web.get("/{path:.*}", store.read), web.put("/{path:.*}", store.write)])
+    try:
+        web.run_app(
+            application,
+            host=listen.host,
+            port=listen.port,
+            ssl_context=tls,
+            access_log=_log,
+            access_log_class=_AccessLog,
+            shutdown_timeout=1.0,  # Readers continue a broken download.
+            print=None,
+        )
+    except OSError as error:
+        raise PortTakenError(
+            f"cannot listen on {listen}: {error.strerror}", remedy="Choose another address."
+        ) from error
+
+
+def _members_only(readers: Readers) -> Middleware:
+    @web.middleware
+    async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
+        connection = request.get_extra_info("ssl_object")
+        request[_READER] = connection and readers.identify(connection.getpeercert(binary_form=True))
+        if request[_READER] is None:
+            raise web.HTTPForbidden(text="This certificate is revoked, or not that of a present member.")
+        return await handler(request)
+
+    return check
+
+
+class _Store:
+    """The handlers of requests, whose sender is known to be a member."""
+
+    def __init__(self, blobs: Path, quotas: Path | None) -> None:
+        self._blobs, self._quotas = blobs, quotas
+        self._folder_of = cache(partial(GuestFolder, blobs))
+        self._turns: defaultdict[str, asyncio.Semaphore] = defaultdict(partial(asyncio.Semaphore, _PARALLEL_PARTS))
+
+    async def read(self, request: web.Request) -> web.StreamResponse:
+        path = _parse_path(request)
+        folder = GuestFolder(self._blobs, path["guest"]).path if path["guest"] and path["note"] else self._blobs
+        return web.FileResponse(folder / (path["digest"] or path["note"]))
+
+    async def write(self, request: web.Request) -> web.StreamResponse:
+        path, guest = _parse_path(request), request[_READER].msp_id
+        quotas = json.loads(self._quotas.read_text()) if self._quotas is not None else {}
+        if path["guest"] != guest or guest not in quotas:
+            raise web.HTTPForbidden(text=f"{guest} may not upload to this address.")
+        async with self._turns[guest]:  # limits the memory that a guest can take
+            data = await asyncio.wait_for(request.read(), _PART_S)
+            try:
+                offset = await asyncio.to_thread(self._store, request, path, data, quotas[guest])
+            except QuotaExceededError as error:
+                raise web.HTTPInsufficientStorage(text=str(error)) from error
+            except WrongContentError as error:
+                raise web.HTTPUnprocessableEntity(text=str(error)) from error
+            except OSError as error:
+                if error.errno in (errno.ENOSPC, errno.EDQUOT):
+                    raise web.HTTPInsufficientStorage(text="the operator's disk is full") from error
+                raise
+        return web.Response() if offset is None else web.Response(status=202, headers={"Upload-Offset": str(offset)})
+
+    def _store(self, request: web.Request, path: re.Match[str], data: bytes, quota: int) -> int | None:
+        folder = self._folder_of(path["guest"])
+        if path["note"] and len(data) <= _MAX_NOTE_BYTES:
+            folder.write_note(path["note"], data, quota)
+            return None
+        part = _RANGE.fullmatch(request.headers.get("Content-Range", ""))
+        if part is None or path["note"]:
+            raise WrongContentError("a blob needs a Content-Range, and a note must be small")
+        return folder.receive(path["digest"], int(part["size"]), int(part["start"] or 0), data, quota)
+
+
+def _parse_path(request: web.Request) -> re.Match[str]:
+    path = _PATH.fullmatch(request.path)
+    if path is None:
+        raise web.HTTPNotFound
+    return path
+
+
+class _AccessLog(AbstractAccessLogger):
+    """Logs each request, except for members' signs of life and for parts that do not finish an upload."""
+
+    def log(self, request: web.BaseRequest, response: web.StreamResponse, time: float) -> None:
+        reader: Identity | None = request.get(_READER)
+        path = _PATH.fullmatch(request.path)
+        if reader is not None and (response.status == 202 or (path is not None and path["note"])):
+            return
+        connection = request.get_extra_info("peercert") or {}
+        subject = ",".join(f"{name}={value}" for part in connection.get("subject", ()) for name, value in part)
+        # `repr` keeps a caller's text from forging a line.
+        who = f"{reader.msp_id} {reader.common_name!r}" if reader else f"refused {subject!r}"
+        sent = response.headers.get("Content-Range") or f"{response.content_length or 0} bytes"
+        self.logger.info(
+            "%s from %s: %s %r %s %s", who, request.remote, request.method, request.path, response.status, sent
+        )

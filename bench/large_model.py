@@ -54,10 +54,8 @@ def measure(weights: int = WEIGHTS, mbit: float = MBIT) -> list[Result]:
 
 def traffic() -> list[Result]:
     """Measure the bytes that organisations move in a round, and how long a round with buckets waits for uploads."""
-    with ThreadPoolExecutor(1) as pool:
-        waiting = pool.submit(_upload_wait)
-        moved = [_traffic(count, has_buckets=has_buckets) for has_buckets in (False, True) for count in (3, 10)]
-    return [*(result for results in moved for result in results), waiting.result()]
+    moved = [_traffic(count, has_buckets=has_buckets) for has_buckets in (False, True) for count in (3, 10)]
+    return [*(result for results in moved for result in results), _upload_wait()]
 
 
 def _round(weights: int, rate: float, bits: int) -> tuple[float, float]:

@@ -64,6 +64,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   ├── EngineError                  no engine, or not the one that was asked for
     │   │   ├── DockerError              Docker does not answer, or refused
     │   │   └── ToolError                one of Fabric's programs failed
+    │   │       └── FewApprovalsError    too few organisations have approved the chaincode
     │   ├── ExchangeError                a file that another organisation shared is not valid
     │   ├── InvitationError              an invitation or a request to join cannot be used
     │   ├── NetworkChangedError          another network exists there

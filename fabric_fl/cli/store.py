@@ -41,7 +41,7 @@ def move(url: str | None, external: bool, replaces: str | None, profile: Path, o
         name = profile.resolve().name
         url = move_store(home, name, url, lambda line: click.echo(line, err=True), is_external=external)
     elif url is None:
-        raise click.UsageError("Name the address at which `fabric-fl store serve` or your bucket can be reached.")
+        raise click.UsageError("Name the address at which your store's server or your bucket can be reached.")
     else:
         check_url(url)
         with open_session(profile) as session:

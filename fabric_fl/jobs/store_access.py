@@ -173,7 +173,7 @@ class StoreAccess:
 
 def _is_private(host: str) -> bool:
     try:
-        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        addresses = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):  # Only a proxy knows it.
         return False
-    return not all(ipaddress.ip_address(str(address[0]).partition("%")[0]).is_global for *_, address in found)
+    return not all(ipaddress.ip_address(str(address[0]).partition("%")[0]).is_global for *_, address in addresses)

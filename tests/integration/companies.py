@@ -185,4 +185,5 @@ class Companies(dict[str, Company]):
         program = f"{HERE / 'coordinator_process.py'} .network/{members[0]} {task}"
         self[members[0]].shell(f"python {program} {shlex.quote(json.dumps(specified))}")
         for name in members:  # Their peers have the block a little later.
-            wait_for(lambda name=name: task in [each["id"] for each in self[name].query("tasks:List")], 60)
+            shown = f"fabric-fl task show {task} --profile .network/$ORG"
+            wait_for(lambda name=name, shown=shown: self[name].shell(shown, check=False).returncode == 0, 60)

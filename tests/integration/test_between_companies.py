@@ -82,13 +82,13 @@ def doctor(company: Company) -> list[str]:
 
 def blobs_in(capture: Path, company: Company, *digests: str) -> list[str]:
     """Return those of a company's blobs of which a capture holds any 16 bytes of the last 48, which are numbers."""
-    traffic, found = capture.read_bytes(), []
+    traffic, visible = capture.read_bytes(), []
     for digest in digests:
         numbers = (company.machine.folder / ".network" / company.name / "blobs" / digest).read_bytes()[-48:]
         pieces = [piece for at in range(33) if len(set(piece := numbers[at : at + 16])) > 8]
         assert pieces, digest
-        found += [digest] if any(piece in traffic for piece in pieces) else []
-    return found
+        visible += [digest] if any(piece in traffic for piece in pieces) else []
+    return visible
 
 
 def digests_of(company: Company, task: str) -> list[str]:

@@ -188,9 +188,9 @@ def check_processes(place: Home, supervisor: Runner) -> list[Finding]:
 
 def _run_check(name: str, find: Callable[[], list[Finding]]) -> Check:
     """Run one diagnostic function, and return its findings as a named `Check`."""
-    found = find()
+    findings = find()
     return Check(
         name,
-        tuple(each for each in found if not isinstance(each, Weakness)),
-        tuple(each for each in found if isinstance(each, Weakness)),
+        tuple(each for each in findings if not isinstance(each, Weakness)),
+        tuple(each for each in findings if isinstance(each, Weakness)),
     )

@@ -28,8 +28,11 @@ from fabric_fl.network.fabric.topology import Peer, Topology
 _REFUSED = "failed to invoke backing implementation"
 
 
-class _TooFewApprovalsError(ToolError):
+class FewApprovalsError(ToolError):
     """Fewer organisations have approved a chaincode definition than its commit needs."""
+
+    code = "FL-NETWORK-APPROVALS"
+    remedy = "`fabric-fl network upgrade` says which organisations have yet to approve."
 
 
 @dataclass(frozen=True)
@@ -105,7 +108,7 @@ class Deployment:
         self._approve_where_missing(package, sequence, None, self._approved_package_ids(package, sequence))
 
         def commit() -> str:
-            with nullcontext() if wait else suppress(_TooFewApprovalsError):
+            with nullcontext() if wait else suppress(FewApprovalsError):
                 self._commit(package, sequence, None)
             return ""
 
@@ -283,7 +286,7 @@ class Deployment:
         lacking = [peer.organisation for peer in firsts if not approvals.get(peer.msp_id)]
         if 2 * len(lacking) >= len(firsts):
             theirs = ", ".join(f"`fabric-fl network up --org {organisation}`" for organisation in lacking)
-            raise _TooFewApprovalsError(
+            raise FewApprovalsError(
                 f"the chaincode's definition waits for the approval of {', '.join(lacking)}",
                 "",
                 remedy=f"They run {theirs} on their machines, with the same release; then `up` continues here.",
@@ -296,7 +299,7 @@ class Deployment:
                 if not answers
             ]
         if 2 * (len(lacking) + len(silent)) >= len(firsts):
-            raise _TooFewApprovalsError(
+            raise FewApprovalsError(
                 f"the chaincode's definition waits for the peers of {', '.join(each.organisation for each in silent)}",
                 "",
                 remedy="Run this command again when they answer, or when another organisation has approved.",

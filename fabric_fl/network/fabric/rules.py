@@ -98,8 +98,8 @@ def load_served(home: Home, name: str) -> Served:
     def rules(digest: str | None) -> Rules | None:
         if digest is None:
             return None
-        found = Package.read(layout.contracts / digest / _PACKAGE)
-        return Rules(found, record["python"] if found.version == VERSION else "")
+        stored = Package.read(layout.contracts / digest / _PACKAGE)
+        return Rules(stored, record["python"] if stored.version == VERSION else "")
 
     return Served(rules(record["current"]), rules(record["upgrade"]))
 

@@ -78,10 +78,10 @@ class GuestFolder:
 
     def _complete(self, part: Path, digest: str) -> None:
         with part.open("rb") as file:
-            found = hashlib.file_digest(file, "sha256").hexdigest()
-        if found != digest:
+            actual = hashlib.file_digest(file, "sha256").hexdigest()
+        if actual != digest:
             part.unlink()
-            raise WrongContentError(f"the bytes have the digest {found}")
+            raise WrongContentError(f"the bytes have the digest {actual}")
         (self.path / f"{digest}.blob").touch()
         part.replace(self._blobs / digest)
 

@@ -364,8 +364,8 @@ def test_every_command_has_a_format_option_except_logs_serve_and_read():
     commands = dict(leaves(main))
 
     assert len(commands) >= 20
-    # what the processes themselves said is text, a server answers browsers, and records are always JSON
-    others = {("network", "logs"), ("coordinator", "serve"), ("data", "read")}
+    # what the processes themselves said is text, servers print no result, and records are always JSON
+    others = {("network", "logs"), ("coordinator", "serve"), ("store", "serve"), ("data", "read")}
     assert {path for path, options in commands.items() if "--format" not in options} == others
 
 

@@ -118,14 +118,18 @@ class MSP:
             raise InvalidIdentity(f"expected MSP ID {self.msp_id}, received {identity.msp_id}")
         if isinstance(identity.public_key, ed25519.Ed25519PublicKey) and not self._ed25519_keys:
             raise InvalidIdentity("the certificate's public key is Ed25519, and the channel lacks the capability V3_0")
-        chain = self.chain(identity)
-        if self._revoked and (chain[1].tbs_certificate_bytes, chain[0].serial_number) in self._revoked:
+        if self.is_revoked(identity):
             raise InvalidIdentity("The certificate has been revoked")
         if self._node_ous and identity.role is None:
             raise InvalidIdentity(
                 "the identity must have a client, a peer, an orderer, or an admin OU role to be valid, "
                 f"exactly one of them. OUs: {list(identity.organizational_units)}, MSP: [{self.msp_id}]"
             )
+
+    def is_revoked(self, identity: Identity) -> bool:
+        """Return whether one of the MSP's revocation lists names an identity's certificate. It raises as `chain`."""
+        chain = self.chain(identity)
+        return bool(self._revoked) and (chain[1].tbs_certificate_bytes, chain[0].serial_number) in self._revoked
 
     def chain(self, identity: Identity) -> tuple[x509.Certificate, ...]:
         """Return the certificate chain from an identity's certificate to a root CA, without checking revocation.

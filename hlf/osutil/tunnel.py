@@ -86,6 +86,16 @@ def is_this_machine(host: str) -> bool:
     return False
 
 
+def is_directly_reachable(address: str) -> bool:
+    """Return whether `host:port` accepts a connection without a proxy."""
+    host, _, port = address.rpartition(":")
+    try:
+        socket.create_connection((host.strip("[]"), int(port)), _PROBE_S).close()
+    except (OSError, UnicodeError):
+        return False
+    return True
+
+
 def _first_value(environ: Mapping[str, str], names: tuple[str, ...]) -> str:
     return next((environ[name] for name in names if name in environ), "")
 
@@ -102,16 +112,13 @@ def _try_routes(proxy: str, address: str) -> Route:
     status = _tunnel_status(proxy, address)
     if status == 200:
         return Route(proxy)
-    host, _, port = address.rpartition(":")
-    try:
-        socket.create_connection((host.strip("[]"), int(port)), _PROBE_S).close()
-    except (OSError, UnicodeError):
-        if status >= 500:
-            return Route(proxy, is_certain=False)
-        answer = f"answers with status {status}" if status else "does not answer"
-        _log.warning("%s cannot be reached directly, and the proxy %s %s", address, proxy.rpartition("@")[2], answer)
-        return Route(None, is_certain=False)
-    return Route(None)
+    if is_directly_reachable(address):
+        return Route(None)
+    if status >= 500:
+        return Route(proxy, is_certain=False)
+    answer = f"answers with status {status}" if status else "does not answer"
+    _log.warning("%s cannot be reached directly, and the proxy %s %s", address, proxy.rpartition("@")[2], answer)
+    return Route(None, is_certain=False)
 
 
 def _tunnel_status(proxy: str, address: str) -> int:

@@ -258,6 +258,9 @@ def test_the_same_search_finds_the_blobs_of_an_http_store_and_doctor_warns(
     assert "org5 could not upload to" in refused.stderr
     companies.carry_out("Removing an organisation", Org4MSP="Org5MSP")
     org1.shell("fabric-fl store move http://node.org1.example:8080 --profile .network/org1")
+    for name in FOUNDERS[1:]:  # They follow to an unencrypted store only if they name it.
+        named = r"sed -i '/ca: node.org1.example/a\    blobs: http://node.org1.example:8080' network/consortium.yaml"
+        companies[name].shell(f"{named}; fabric-fl network up")
     with org1.serving(), hosts["proxy"].all_traffic_captured(tmp_path / "traffic"):
         assert len(companies.train("open", FOUNDERS, patience_s=120)) == 1
         warnings = doctor(org1)
@@ -270,3 +273,14 @@ def test_the_same_search_finds_the_blobs_of_an_http_store_and_doctor_warns(
     assert own == blobs_in(tmp_path / "traffic", org1, *own) != []
     assert any("can read Org1MSP's updates there, without being a member" in line for line in warnings)
     assert any("the store of Org1MSP is not encrypted" in line for line in warnings)
+
+
+def test_a_store_whose_own_certificate_is_revoked_closes(companies: Companies) -> None:
+    org2, org3 = companies["org2"], companies["org3"]
+    url = f"https://node.org3.example/{digests_of(org3, 'open')[0]}"
+    assert status_of(org2, url, ".network/org2/msp") == "200"
+
+    companies.carry_out("Revocation", org2="org3", **{"ward-7": "client"})
+
+    wait_for(lambda: status_of(org2, url, ".network/org2/msp") == "403", 60)
+    assert "the store is closed" in org3.shell("fabric-fl network logs blobs-org3").stdout

@@ -1,4 +1,4 @@
-"""Pass the operator's proxy to the nodes and to Fabric's tools, for those other members that it leads to."""
+"""Pass the operator's proxy to the nodes and to Fabric's tools, for the members that only it leads to."""
 
 from __future__ import annotations
 
@@ -10,7 +10,14 @@ from concurrent.futures import ThreadPoolExecutor
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology
 from hlf.mspdir import write_private
-from hlf.osutil.tunnel import EXEMPTION_VARIABLES, PROXY_VARIABLES, Route, configured_proxy, route_to
+from hlf.osutil.tunnel import (
+    EXEMPTION_VARIABLES,
+    PROXY_VARIABLES,
+    Route,
+    configured_proxy,
+    is_directly_reachable,
+    route_to,
+)
 
 _MAX_PROBES = 16
 
@@ -33,12 +40,17 @@ def write_proxy_settings(
     proxy, direct = configured_proxy(shell), remote
     if proxy.startswith("http://"):  # Fabric's programs support no other kind.
         with ThreadPoolExecutor(_MAX_PROBES) as pool:
-            routes = dict(zip(remote, pool.map(lambda address: route_to(address, shell), remote), strict=True))
+            routes = dict(zip(remote, pool.map(lambda address: _route(address, shell), remote), strict=True))
         direct = [address for address in remote if _is_direct(address, routes, before.get("routes", {}))]
     exempt = [*direct, *(str(address) for node in own.nodes for address in (node.address, node.local))]
     nodes = {"HTTPS_PROXY": proxy, "NO_PROXY": ",".join(dict.fromkeys(exempt))} if direct != remote else {}
     chosen = {address: "" if address in direct else proxy for address in remote}
     write_private(layout.proxy, json.dumps({"shell": shell, "routes": chosen, "nodes": nodes}, indent=2).encode())
+
+
+def _route(address: str, shell: Mapping[str, str]) -> Route:
+    """Return the route to a node. A direct one comes first, because a proxy that inspects TLS breaks mutual TLS."""
+    return Route(None) if is_directly_reachable(address) else route_to(address, shell)
 
 
 def _is_direct(address: str, routes: Mapping[str, Route], before: Mapping[str, str]) -> bool:

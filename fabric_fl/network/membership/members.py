@@ -396,13 +396,12 @@ class Members:
         """
         self._require_operator()
         known = {participant.msp_id for participant in self._ledger.participants()}
-        if msp_id not in {*known, *self._ledger.consortium().organisations}:
+        now = self._channel_members.current_config() if self._on_fabric else None
+        if msp_id not in {*known, *self._ledger.consortium().organisations, *(now.organizations if now else ())}:
             raise InvitationError(f"{msp_id} is not a member", remedy="`fabric-fl consortium show` lists the members.")
         signature = None
-        if self._on_fabric:
-            now = self._channel_members.current_config()
-            if msp_id in now.organizations:
-                signature = sign(self._channel_members.dismissal(now, msp_id), self._profile.admin)
+        if now is not None and msp_id in now.organizations:
+            signature = sign(self._channel_members.dismissal(now, msp_id), self._profile.admin)
         request_id = self._ledger.request_for(DISMISS, msp_id)
         return self._ledger.vote_on_motion(request_id, DISMISS, msp_id, signature=signature)
 

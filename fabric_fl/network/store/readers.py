@@ -6,6 +6,7 @@ import logging
 import ssl
 import threading
 import time
+from contextlib import suppress
 
 from cryptography.hazmat.primitives.serialization import Encoding
 from fabric_protos.common import common_pb2
@@ -18,14 +19,35 @@ from hlf.identity import Identity, InvalidIdentity
 from hlf.profile import ConnectionProfile
 
 _RETRY_S = 0.5
+_REFUSED = ("access denied", "FORBIDDEN")
+_CLOSED = "the store is closed until the organisation's client has a certificate that the peer accepts: %s"
 
 _log = logging.getLogger(__name__)
+
+
+def readers_with(config: ChannelConfig, certificate: bytes) -> list[Identity]:
+    """Return the identities with a certificate (PEM) that may read a channel; none if any member's list revokes it.
+
+    There is usually one. But a member can copy another's root into its own MSP, which must neither lock that
+    organisation out nor undo its revocations.
+    """
+    readers = []
+    for msp_id in config.organizations:
+        identity = Identity(msp_id, certificate)
+        with suppress(InvalidIdentity):
+            if config.msps[msp_id].is_revoked(identity):
+                return []
+            config.msps[msp_id].validate(identity)
+            if config.evaluate("Readers", [identity]):
+                readers.append(identity)
+    return readers
 
 
 class Readers:
     """The identities that may read the channel, according to the organisation's own peer.
 
-    While that peer is down, the last configuration stays in force.
+    While that peer is down, the last configuration stays in force. While it refuses the organisation's certificate, the
+    members are unknown, and nobody may read.
 
     Args:
         profile: The organisation's profile.
@@ -33,7 +55,8 @@ class Readers:
     """
 
     def __init__(self, profile: ConnectionProfile, tls: ssl.SSLContext) -> None:
-        self._profile, self._tls = profile, tls
+        self._profile, self._tls = profile.file, tls
+        self._is_refused = False
         self._config: ChannelConfig | None = None
         self._is_known = threading.Event()
 
@@ -42,38 +65,36 @@ class Readers:
         threading.Thread(target=self._follow, name="readers", daemon=True).start()
         self._is_known.wait()
 
-    def identify(self, certificate: bytes) -> Identity | None:
-        """Return the identity that has this certificate (DER); None if it is revoked, or not of a present member.
+    def identify(self, certificate: bytes) -> list[Identity]:
+        """Return the readers that have this certificate (DER); none if it is revoked, or not of a present member.
 
         A TLS context cannot forget a root, and a connection can outlast a change. So this check decides each request.
         """
-        config, pem = self._config, ssl.DER_cert_to_PEM_cert(certificate).encode()
-        assert config is not None
-        for msp_id in config.organizations:
-            identity = Identity(msp_id, pem)
-            try:
-                config.msps[msp_id].validate(identity)
-            except InvalidIdentity:
-                continue
-            return identity if config.evaluate("Readers", [identity]) else None
-        return None
+        assert self._config is not None
+        return [] if self._is_refused else readers_with(self._config, ssl.DER_cert_to_PEM_cert(certificate).encode())
 
     def _follow(self) -> None:
-        channel, is_reported = self._profile.participant.channel, False
+        reported = None
         while True:
             try:
+                profile = ConnectionProfile.load(self._profile)  # Its certificate may have been replaced.
                 # The stream opens first, so that no change falls between the query and its start.
-                with connect(self._profile) as gateway, gateway.network(channel).filtered_block_events() as blocks:
-                    self._adopt(channel_config(self._profile))
-                    is_reported = False
+                with (
+                    connect(profile) as gateway,
+                    gateway.network(profile.participant.channel).filtered_block_events() as blocks,
+                ):
+                    self._adopt(channel_config(profile))
+                    self._is_refused, reported = False, None
                     for block in blocks:
                         if any(each.type == common_pb2.CONFIG for each in block.filtered_transactions):
-                            self._adopt(channel_config(self._profile))
+                            self._adopt(channel_config(profile))
             except Exception as error:  # noqa: BLE001 -- if this thread ended, dismissed members could go on reading
                 reason = error.message if isinstance(error, FabricError) else repr(error)
-                if not is_reported:
-                    _log.warning("waiting for the peer to list the channel's members: %s", reason)
-                is_reported = True
+                self._is_refused |= any(words in reason for words in _REFUSED)
+                waiting = _CLOSED if self._is_refused else "waiting for the peer to list the channel's members: %s"
+                if waiting != reported:
+                    _log.warning(waiting, reason)
+                reported = waiting
             time.sleep(_RETRY_S)
 
     def _adopt(self, config: ChannelConfig) -> None:

@@ -95,7 +95,7 @@ def _members_only(readers: Readers) -> Middleware:
     async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
         connection = request.get_extra_info("ssl_object")
         request[_READER] = connection and readers.identify(connection.getpeercert(binary_form=True))
-        if request[_READER] is None:
+        if not request[_READER]:
             raise web.HTTPForbidden(text="This certificate is revoked, or not that of a present member.")
         return await handler(request)
 
@@ -116,10 +116,10 @@ class _Store:
         return web.FileResponse(folder / (path["digest"] or path["note"]))
 
     async def write(self, request: web.Request) -> web.StreamResponse:
-        path, guest = _parse_path(request), request[_READER].msp_id
+        path, senders = _parse_path(request), [reader.msp_id for reader in request[_READER]]
         quotas = json.loads(self._quotas.read_text()) if self._quotas is not None else {}
-        if path["guest"] != guest or guest not in quotas:
-            raise web.HTTPForbidden(text=f"{guest} may not upload to this address.")
+        if (guest := path["guest"]) not in senders or guest not in quotas:
+            raise web.HTTPForbidden(text=f"{' or '.join(senders)} may not upload to this address.")
         async with self._turns[guest]:  # limits the memory that a guest can take
             data = await asyncio.wait_for(request.read(), _PART_S)
             try:
@@ -156,14 +156,14 @@ class _AccessLog(AbstractAccessLogger):
     """Logs each request, except for members' signs of life and for parts that do not finish an upload."""
 
     def log(self, request: web.BaseRequest, response: web.StreamResponse, time: float) -> None:
-        reader: Identity | None = request.get(_READER)
+        readers: list[Identity] = request.get(_READER) or []
         path = _PATH.fullmatch(request.path)
-        if reader is not None and (response.status == 202 or (path is not None and path["note"])):
+        if readers and (response.status == 202 or (path is not None and path["note"])):
             return
         connection = request.get_extra_info("peercert") or {}
         subject = ",".join(f"{name}={value}" for part in connection.get("subject", ()) for name, value in part)
         # `repr` keeps a caller's text from forging a line.
-        who = f"{reader.msp_id} {reader.common_name!r}" if reader else f"refused {subject!r}"
+        who = " or ".join(f"{reader.msp_id} {reader.common_name!r}" for reader in readers) or f"refused {subject!r}"
         sent = response.headers.get("Content-Range") or f"{response.content_length or 0} bytes"
         self.logger.info(
             "%s from %s: %s %r %s %s", who, request.remote, request.method, request.path, response.status, sent

@@ -148,6 +148,7 @@ def test_the_nodes_get_the_proxy_for_the_members_that_need_it_until_it_is_emptie
     up(home, planned(org2={"peers": (Address(PUBLIC, 7051),)}))
     layout = Layout.of(home)
     topology = load_topology(load(home).consortium, layout)
+    monkeypatch.setattr(proxy, "is_directly_reachable", lambda _: False)
     monkeypatch.setattr(
         proxy, "route_to", lambda address, shell: Route(shell["https_proxy"] if PUBLIC in address else None)
     )
@@ -163,12 +164,14 @@ def test_the_nodes_get_the_proxy_for_the_members_that_need_it_until_it_is_emptie
         assert proxy.proxy_environment(layout) == {}
 
 
-def test_a_member_that_is_down_is_not_sent_through_a_proxy_that_no_other_needs(home, monkeypatch):
+@pytest.mark.parametrize("is_up", [False, True], ids=["down", "reached in both ways"])
+def test_a_member_is_not_sent_through_a_proxy_that_none_needs(home, monkeypatch, is_up):
     up(home, planned(org2={"peers": (Address(PUBLIC, 7051),)}))
     layout = Layout.of(home)
     topology = load_topology(load(home).consortium, layout)
-    down = Route("http://proxy:3128", is_certain=False)
-    monkeypatch.setattr(proxy, "route_to", lambda address, _: down if PUBLIC in address else Route(None))
+    proxied = Route("http://proxy:3128", is_certain=is_up)
+    monkeypatch.setattr(proxy, "is_directly_reachable", lambda _: is_up)
+    monkeypatch.setattr(proxy, "route_to", lambda address, _: proxied if PUBLIC in address else Route(None))
 
     proxy.write_proxy_settings(topology, topology.part(["org1"]), layout, {"https_proxy": "http://proxy:3128"})
 

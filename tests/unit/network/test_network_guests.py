@@ -2,10 +2,13 @@
 
 from contextlib import closing
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import pytest
+from cryptography.hazmat.primitives.serialization import Encoding
 from devnet_ledgers import organizations
 from fabric_protos.common import common_pb2, policies_pb2
+from fabric_protos.msp import msp_config_pb2
 from signed_chains import SignedChain
 
 from fabric_fl.network import Consortium, ConsortiumError, Guest
@@ -13,6 +16,7 @@ from fabric_fl.network.consortiumfile import read_consortium
 from fabric_fl.network.fabric import configupdate
 from fabric_fl.network.membership.consortium_writer import render_consortium, with_member, with_store, without_member
 from fabric_fl.network.membership.invitation import Request
+from fabric_fl.network.store.readers import readers_with
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.configvalidator import ConfigUpdateRefused, check_update
 from hlf.channel.signaturecache import SignatureCache
@@ -120,3 +124,25 @@ def test_an_implicit_policy_that_was_changed_by_hand_keeps_its_rule_without_the_
 
     changed = ChannelConfig.from_config("fl", config)
     assert [changed.evaluate("Admins", [each.admin.identity]) for each in (ORG2, ORG3)] == [True, False]
+
+
+@pytest.mark.parametrize("has_roles", [True, False])
+def test_a_member_that_copies_anothers_root_locks_nobody_out_and_undoes_no_revocation(chain, has_roles):
+    def copy_root(config):
+        value = config.channel_group.groups["Application"].groups["Org1MSP"].values["MSP"]
+        outer = msp_config_pb2.MSPConfig.FromString(value.value)
+        inner = msp_config_pb2.FabricMSPConfig.FromString(outer.config)
+        inner.root_certs.append(ORG2.ca.certificate_pem)
+        inner.fabric_node_ous.enable = has_roles
+        outer.config = inner.SerializeToString()
+        value.value = outer.SerializeToString()
+
+    def readers():
+        return [reader.msp_id for reader in readers_with(chain.config, ORG2.client.identity.certificate_pem)]
+
+    chain.configure(copy_root)
+    assert "Org2MSP" in readers()
+
+    crl = ORG2.ca.sign_crl([(ORG2.client.identity.certificate.serial_number, datetime.now(UTC))])
+    chain.configure(configupdate.revoke("Org2MSP", crl.public_bytes(Encoding.PEM)))
+    assert readers() == []

@@ -8,6 +8,7 @@ MOVED = {
     "hlf.chaincode.admission": "hlf.chaincode.concurrency_limit",
     "hlf.chaincode.setting": "hlf.chaincode.env",
     "hlf.devnet.admission": "hlf.devnet.add_organisation",
+    "hlf.devnet.ca.authority": "hlf.authority",
     "hlf.devnet.configured": "hlf.devnet.initial_chaincodes",
     "hlf.devnet.inside": "hlf.devnet.inprocess_chaincode",
     "hlf.devnet.naming": "hlf.devnet.chaincode_names",

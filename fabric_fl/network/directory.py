@@ -55,6 +55,11 @@ class Home:
         return self.root / "logs"
 
     @property
+    def compose_file(self) -> Path:
+        """Docker Compose's file, which exists only if the network runs in Docker."""
+        return self.root / "compose.yaml"
+
+    @property
     def supervisor_config(self) -> Path:
         """Path of the network's supervisord.conf."""
         return self.root / "supervisord.conf"

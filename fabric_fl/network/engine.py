@@ -10,7 +10,6 @@ from typing import Protocol
 
 from fabric_fl.network.devnet import DevnetEngine
 from fabric_fl.network.directory import Home
-from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.errors import EngineError
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
@@ -86,6 +85,8 @@ def choose_engine(
     if name == "devnet":
         return DevnetEngine(), "devnet: the embedded ledger, one process without fault tolerance or decentralisation."
     if runtime == "docker":
+        from fabric_fl.network.docker.client import Docker
+
         Docker.find(environ)
     if not (missing := missing_programs(environ, home)):
         from fabric_fl.network.fabric.engine import FabricEngine

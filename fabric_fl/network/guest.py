@@ -18,10 +18,10 @@ from fabric_fl.network.errors import ConsortiumError, OthersAwaitedError
 from fabric_fl.network.fabric.caconfig import CERTIFICATE_HOURS
 from fabric_fl.network.fabric.enrolment import ALL_ROLES, write_dir_atomically
 from fabric_fl.network.plan import Plan
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.certificates import certificate_pem
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.clientfiles import Member, Server, write_client_files
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 from hlf.gateway.pinned_roots import PINNED_BLOCK
 from hlf.identity import Identity, SigningIdentity
 from hlf.mspdir import write_msp_dir

@@ -15,12 +15,10 @@ from fabric_fl.network import orphans, readiness
 from fabric_fl.network.consortium import CHAINCODE_NAME, HOST_AND_PORT, Address, Consortium, address_rule
 from fabric_fl.network.devnet import DEVNET
 from fabric_fl.network.directory import Home
-from fabric_fl.network.doctor import jobs
 from fabric_fl.network.doctor.certificates import check_certificates
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.engine import choose_engine, find_program, remember_programs
 from fabric_fl.network.errors import ConsortiumError, NotReadyError, PortTakenError
-from fabric_fl.network.membership.after_admission import welcome
 from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import ExternalChaincode, Plan, load, resolve_ports, save
 from fabric_fl.network.program import ProcessStatus
@@ -168,6 +166,8 @@ def up(
                 extend_path(place.organisation(organisation.name), [str(peer.parent)])
         newcomers = [each for each in plan.organisations if before and each.msp_id not in before.msp_ids]
         if newcomers:
+            from fabric_fl.network.membership.after_admission import welcome
+
             tell(welcome(place, plan, newcomers))
         if ends := check_certificates(place.root, datetime.datetime.now(datetime.UTC)):
             tell(f"{len(ends)} certificates expire within a month: {place.command('network', 'renew')} renews them.")
@@ -251,6 +251,8 @@ def status(home: str | Path = ".network") -> NetworkStatus:
     plan = load(place)
     processes = runner_of(place).processes()
     if processes or plan.guests:
+        from fabric_fl.network.doctor import jobs
+
         return NetworkStatus(place.root, plan, processes, readiness.probe(place, plan), jobs.problems(place, plan))
     why = "supervisord has ended, but its processes are still running" if orphans.find(place) else "the network is down"
     return NetworkStatus(place.root, plan, [], {organisation.name: why for organisation in plan.organisations})

@@ -13,7 +13,6 @@ from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.network.consortium import Guest, Organisation
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.plan import Plan
-from fabric_fl.network.store.served import hosted_guests, served_stores
 from hlf.clientfiles import write_participant_file
 from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.textfile import edit_text, read_text
@@ -61,6 +60,10 @@ def _own_store(url: str | None) -> str:
 
 def _own_guests(home: Home, plan: Plan, member: Organisation | Guest) -> dict[str, str]:
     """Return the local addresses of the guests' shares of a member's own store, by the guests' MSP IDs."""
+    if not plan.consortium.guests:
+        return {}
+    from fabric_fl.network.store.served import hosted_guests, served_stores  # It loads much that only Fabric needs.
+
     return {
         guest.msp_id: guest_url(store.local_url, member.msp_id, guest.msp_id)
         for store in served_stores(plan, home)

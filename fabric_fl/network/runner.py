@@ -6,7 +6,6 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from fabric_fl.network.directory import Home
-from fabric_fl.network.docker.compose import Compose
 from fabric_fl.network.program import ProcessStatus, Program
 from fabric_fl.network.supervision import Supervisor
 
@@ -46,5 +45,8 @@ def runner_of(home: Home, runtime: str | None = None) -> Runner:
         home: The network's directory.
         runtime: native or docker; None for that of the last `up`.
     """
-    in_docker = Compose.file(home).exists() if runtime is None else runtime == "docker"
-    return Compose(home) if in_docker else Supervisor(home)
+    if home.compose_file.exists() if runtime is None else runtime == "docker":
+        from fabric_fl.network.docker.compose import Compose
+
+        return Compose(home)
+    return Supervisor(home)

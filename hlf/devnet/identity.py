@@ -10,8 +10,8 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.certificates import certificate_pem, private_key_pem
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 from hlf.identity import Identity, SigningIdentity
 from hlf.msp import MSP
 from hlf.mspdir import write_msp_dir, write_private

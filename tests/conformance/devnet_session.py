@@ -15,8 +15,8 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric import ec
 from fabric_network import ANY, CHANNEL, MAJORITY, TWO
 
+from hlf.authority import subject_name
 from hlf.certificates import certificate_pem
-from hlf.devnet.ca.authority import subject_name
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity
 

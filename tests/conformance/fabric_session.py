@@ -13,7 +13,7 @@ from fabric_network import ANY, MAJORITY, TWO
 from fabric_fl import network
 from fabric_fl.network import Batch, Consortium
 from fabric_fl.network.fabric import external_chaincode
-from hlf.devnet.ca.authority import CertificateAuthority
+from hlf.authority import CertificateAuthority
 from hlf.mspdir import write_msp_dir
 
 ORGANISATIONS = 3

@@ -16,8 +16,8 @@ from fabric_protos.msp import identities_pb2
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.certificates import certificate_pem
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 from hlf.devnet.identity import Organization
 from hlf.identity import ATTRIBUTES_OID, Identity, InvalidIdentity, SigningIdentity
 from hlf.msp import MSP, MSPManager

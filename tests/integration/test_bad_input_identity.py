@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from devnet_tasks import FOLDERS, Tasks, three_organisations, undisturbed
 
 from fabric_fl.testing import ALL_ROLES
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.ca import CAClient, CAUnavailable
 from hlf.certificates import certificate_pem
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 from hlf.gateway import GatewayError
 from hlf.identity import Identity, SigningIdentity
 from hlf.mspdir import write_msp_dir

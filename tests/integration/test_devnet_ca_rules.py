@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import NameOID
 from devnet_ca_http import Client, basic, csr, organization_ca, token
 
+from hlf.authority import subject_name
 from hlf.certificates import certificate_pem
-from hlf.devnet.ca.authority import subject_name
 from hlf.devnet.ca.registry import Registry
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity

@@ -10,9 +10,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from fabric_fl.testing import ALL_ROLES, Network
 from fl_chaincode.routes import FUNCTIONS
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.ca import CAClient
 from hlf.certificates import certificate_pem
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 from hlf.gateway import EndorseError, EvaluateError, connect
 from hlf.identity import Identity, SigningIdentity
 from hlf.profile import ConnectionProfile

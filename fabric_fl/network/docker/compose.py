@@ -41,7 +41,7 @@ class Compose:
     @staticmethod
     def file(home: Home) -> Path:
         """Return the path of compose.yaml, which exists only if the network runs in Docker."""
-        return home.root / "compose.yaml"
+        return home.compose_file
 
     def is_running(self) -> bool:
         """Return whether the network has any containers, including stopped ones."""

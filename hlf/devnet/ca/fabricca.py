@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
+from hlf.authority import CertificateAuthority
 from hlf.devnet.ca import attributes
-from hlf.devnet.ca.authority import CertificateAuthority
 from hlf.devnet.ca.errors import (
     CA_NOT_FOUND,
     NO_AUTHORIZATION,

@@ -14,8 +14,8 @@ from devnet_ledgers import CHAINCODE, CHANNEL, LedgerOnTrial, endorsed, organiza
 from fabric_protos.common import common_pb2
 from fabric_protos.peer import proposal_pb2, proposal_response_pb2
 
+from hlf.authority import subject_name
 from hlf.certificates import certificate_pem
-from hlf.devnet.ca.authority import subject_name
 from hlf.devnet.endorser import ProposalRefused
 from hlf.devnet.faults import Faults
 from hlf.devnet.handler import ChaincodeError

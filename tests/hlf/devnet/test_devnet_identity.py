@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from hlf import signing
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.devnet.identity import Organization
 
 ORG = Organization.create("org1", "Org1MSP", client_attributes={"fl.roles": "trainer,validator"}, hosts=["ledger.test"])

@@ -19,8 +19,8 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from fabric_protos.common import common_pb2
 from long_lines import long_line
 
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.certificates import certificate_pem, private_key_pem
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 from hlf.gateway import EvaluateError, Gateway, connect, connect_from_environment, open_channel
 from hlf.gateway.client import from_rpc
 from hlf.identity import Identity, SigningIdentity

@@ -29,10 +29,10 @@ from fabric_fl.audit.export import SCHEMA
 from fabric_fl.audit.roots import root_certificates
 from fabric_fl.network.fabric import configupdate
 from hlf import policydsl
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.certificates import certificate_pem
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.lifecycle_tx import ChaincodeDefinition
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 from hlf.devnet.genesis import genesis_block
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity

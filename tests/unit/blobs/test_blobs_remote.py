@@ -20,8 +20,8 @@ from fabric_fl.blobs import (
     BlobUnreachableError,
     remote,
 )
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.certificates import certificate_pem, private_key_pem
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 
 BLOB = b"a model"
 DIGEST = hashlib.sha256(BLOB).hexdigest()

@@ -24,8 +24,8 @@ from fabric_fl.network.doctor.run_checks import check_ports
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.plan import resolve_ports, save
+from hlf.authority import CertificateAuthority
 from hlf.clientfiles import write_participant_file
-from hlf.devnet.ca.authority import CertificateAuthority
 from hlf.profile import ParticipantFile
 
 NOW = datetime.datetime.now(datetime.UTC)

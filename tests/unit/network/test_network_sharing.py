@@ -19,8 +19,8 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology, local_ports
 from fabric_fl.network.plan import Plan, resolve_ports, save
 from hlf import protoutil
+from hlf.authority import CertificateAuthority, subject_name
 from hlf.certificates import certificate_pem
-from hlf.devnet.ca.authority import CertificateAuthority, subject_name
 from hlf.devnet.genesis import genesis_block
 from hlf.devnet.identity import Organization
 

@@ -20,8 +20,8 @@ from fabric_fl.web.views.new_question import resume_sent_questions
 from fabric_fl.workspace.drafts import Drafts
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.saved_mappings import ChoiceStore
+from hlf.authority import subject_name
 from hlf.certificates import certificate_pem
-from hlf.devnet.ca.authority import subject_name
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity
 

@@ -25,8 +25,8 @@ from fabric_fl.web.auth import sessions
 from fabric_fl.web.auth.login_client import LoginError, signed_bytes
 from fabric_fl.web.server import ListeningError, listen
 from fabric_fl.workspace.folder import Workspace
+from hlf.authority import subject_name
 from hlf.certificates import certificate_pem
-from hlf.devnet.ca.authority import subject_name
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity
 from hlf.msp import MSPManager

@@ -39,7 +39,8 @@ if TYPE_CHECKING:
     from fabric_fl.aggregation.files import BlobFile, read_model, read_state, write
     from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput, header_of
     from fabric_fl.aggregation.quantisation import quantise
-    from fabric_fl.aggregation.robust import NormBound, Rule, robust_rule
+    from fabric_fl.aggregation.robust import NamedRule, NormBound, Rule
+    from fabric_fl.aggregation.rule_table import robust_rule
     from fabric_fl.aggregation.server_optimizers import (
         FedAdagrad,
         FedAdam,
@@ -71,6 +72,7 @@ __all__ = [
     "MaskedUpdateBlob",
     "MaskingError",
     "ModelBlob",
+    "NamedRule",
     "NormBound",
     "NotFiniteError",
     "RoundInputs",
@@ -136,7 +138,8 @@ __getattr__ = loader(
         **dict.fromkeys(("BlobFile", "read_model", "read_state", "write"), "files"),
         "quantise": "quantisation",
         **dict.fromkeys(("AggregationResult", "RoundInputs", "UpdateInput", "header_of"), "inputs"),
-        **dict.fromkeys(("NormBound", "Rule", "robust_rule"), "robust"),
+        **dict.fromkeys(("NamedRule", "NormBound", "Rule"), "robust"),
+        "robust_rule": "rule_table",
         **dict.fromkeys(
             ("FedAdagrad", "FedAdam", "FedAvg", "FedAvgM", "FedYogi", "ServerStep", "server_step", "state_size"),
             "server_optimizers",

@@ -27,7 +27,8 @@ from fabric_fl.aggregation.float_check import require_subnormals
 from fabric_fl.aggregation.inner_products import Products
 from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput
 from fabric_fl.aggregation.pipeline import Step
-from fabric_fl.aggregation.robust import Rule, Selection, robust_rule
+from fabric_fl.aggregation.robust import Rule, Selection
+from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.secret_shares import aggregate_shares
 from fabric_fl.aggregation.server_optimizers import ModelStep, State
 from fl_chaincode import hashes
@@ -67,7 +68,7 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
     updates = sorted(inputs.updates, key=lambda update: update.participant)
     refused = _incomplete_group_members(inputs, updates)
     updates = _drop_refused_updates(updates, refused)
-    if rule.selection is not None:
+    if rule.selection is not None and not inputs.is_selected:
         refused, updates = _apply_selection_rule(inputs, rule, rule.selection, updates)
     while True:
         _require_enough_updates(inputs, updates, 1 if rule.selection is not None else rule.least, refused)

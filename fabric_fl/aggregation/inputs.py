@@ -60,6 +60,7 @@ class RoundInputs:
         is_salted: Whether each update file has a random salt in its header, because its digest is published before the
             file (`sending: sealed`).
         bits: The width of the values in this round's updates; see `Task.bits_for`.
+        is_selected: Whether the rule has already selected these updates, so that it only averages them.
     """
 
     task: str
@@ -78,6 +79,7 @@ class RoundInputs:
     pieces: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     is_salted: bool = False
     bits: int = 32
+    is_selected: bool = False
 
     def header(self, update: UpdateInput) -> UpdateHeader:
         """Return the metadata, such as task, round and author, that the header of an update's file must have."""

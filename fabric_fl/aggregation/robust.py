@@ -15,20 +15,36 @@ References:
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import dataclass
 from fractions import Fraction
-from typing import Protocol
+from typing import ClassVar, Protocol
 
 import numpy as np
 
-from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.inner_products import Products
 from fabric_fl.aggregation.quantisation import Int32, Int64
 from fabric_fl.aggregation.tensors import Tensors
 from fl_chaincode.specification import KRUM_EXCLUDED, NORM_EXCEEDED
 
 _MAX_ROWS_TO_SWAP = 16  # up to this many rows, `_sort_columns` swaps whole rows
+
+
+@dataclass(frozen=True)
+class NamedRule(ABC):
+    """A rule that a task can name in `aggregation`. Its fields are the rule's options; a decimal is a `Fraction`."""
+
+    name: ClassVar[str]
+
+    @abstractmethod
+    def build(self) -> Rule:
+        """Return how the rule selects and averages updates."""
+
+    @classmethod
+    def pay_notice(cls, *, is_cumulative: bool) -> str | None:
+        """Return a warning for a task's creator if the rule leaves honest updates unpaid, given the kind of scores."""
+        return None
 
 
 class Selection(Protocol):
@@ -48,10 +64,15 @@ class Selection(Protocol):
 
 
 @dataclass(frozen=True)
-class NormBound:
+class NormBound(NamedRule):
     """Exclude each update whose L2 norm, in unquantised weights, exceeds `norm`."""
 
+    name = "norm-bound"
     norm: Fraction
+
+    def build(self) -> Rule:
+        """Return the weighted mean of the updates within the bound."""
+        return Rule(selection=self)
 
     def limit(self, f: int) -> Fraction:
         """Return the largest allowed sum of the squares of an update's values, if they have `f` fraction bits."""
@@ -92,15 +113,25 @@ def clip_norm(q: Tensors, limit: Fraction, *, in_place: bool = False) -> Tensors
 
 
 @dataclass(frozen=True)
-class Krum:
-    """Krum: keep the update nearest to its neighbours, or with `multi` (Multi-Krum) the n - byzantine nearest.
+class Krum(NamedRule):
+    """Krum: keep the update nearest to its neighbours.
 
     An update's score is the sum of the squared distances to its n - byzantine - 1 nearest others. Among equal scores
     the lower participant id comes first.
     """
 
+    name = "krum"
     byzantine: int
-    multi: bool
+
+    def build(self) -> Rule:
+        """Return the plain mean of the selected updates."""
+        return Rule(selection=self, weighted=False, least=2 * self.byzantine + 1)
+
+    @classmethod
+    def pay_notice(cls, *, is_cumulative: bool) -> str | None:
+        """Return a warning that only one update is paid."""
+        harm = ", in full even if it does harm" if is_cumulative else ""
+        return f"The rule krum keeps one update in each round, and only that one is paid for training{harm}."
 
     def products(self, count: int) -> Products:
         """Return an accumulator for the pairwise inner products of `count` updates, which give their distances."""
@@ -114,8 +145,27 @@ class Krum:
         for index, row in enumerate(distances):
             others = sorted(row[:index] + row[index + 1 :])
             scores.append((sum(others[:neighbours]), index))
-        kept = len(distances) - self.byzantine if self.multi else 1
-        return {index: KRUM_EXCLUDED for _, index in sorted(scores)[kept:]}
+        return {index: KRUM_EXCLUDED for _, index in sorted(scores)[self._kept(len(scores)) :]}
+
+    def _kept(self, count: int) -> int:
+        return 1
+
+
+class MultiKrum(Krum):
+    """Multi-Krum: keep the n - byzantine updates nearest to their neighbours."""
+
+    name = "multi-krum"
+
+    @classmethod
+    def pay_notice(cls, *, is_cumulative: bool) -> str | None:
+        """Return a warning that distant updates are not paid."""
+        return (
+            "The rule multi-krum excludes the most distant updates of each round, also honest ones, and these are not "
+            "paid for training."
+        )
+
+    def _kept(self, count: int) -> int:
+        return count - self.byzantine
 
 
 @dataclass(frozen=True)
@@ -197,44 +247,33 @@ class Rule:
         return sum(self.weights(num_examples))
 
 
-def rule_without_selection(spec: Mapping[str, str | int]) -> Mapping[str, str | int]:
-    """Return an aggregation rule's specification without the part that excludes whole updates, such as Krum.
+class Mean(NamedRule):
+    """No protection against bad updates."""
 
-    It is used to sum updates that were already selected.
+    name = "none"
 
-    Raises:
-        AggregationError: As `robust_rule`.
-    """
-    rule = robust_rule(spec)
-    if rule.selection is None:
-        return spec
-    if not rule.weighted:
-        return {"rule": "trimmed-mean", "byzantine": 0}  # all weigh the same
-    return {"rule": "none"} | {name: value for name, value in spec.items() if name == "heaviest"}
+    def build(self) -> Rule:
+        """Return the weighted mean of all updates."""
+        return Rule()
 
 
-def robust_rule(spec: Mapping[str, str | int]) -> Rule:
-    """Build the aggregation rule from a task's specification, e.g. `{"rule": "krum", "byzantine": 1}`.
+class Median(NamedRule):
+    """The coordinate-wise median."""
 
-    Raises:
-        AggregationError: This version does not know the rule or one of its parameters.
-    """
-    match dict(spec):
-        case {"rule": "none" | "norm-bound", "heaviest": int(heaviest)}:
-            return replace(robust_rule({name: spec[name] for name in spec if name != "heaviest"}), heaviest=heaviest)
-        case {"rule": "none"} if len(spec) == 1:
-            return Rule()
-        case {"rule": "norm-bound", "norm": str(norm)} if len(spec) == 2:
-            return Rule(selection=NormBound(Fraction(norm)))
-        case {"rule": "median"} if len(spec) == 1:
-            return Rule(trim=Trim(None), weighted=False)
-        case {"rule": "trimmed-mean", "byzantine": int(byzantine)} if len(spec) == 2:
-            return Rule(trim=Trim(byzantine), weighted=False, least=2 * byzantine + 1)
-        case {"rule": "krum" | "multi-krum" as name, "byzantine": int(byzantine)} if len(spec) == 2:
-            krum = Krum(byzantine, multi=name == "multi-krum")
-            return Rule(selection=krum, weighted=False, least=2 * byzantine + 1)
-    raise AggregationError(
-        f"the rule {dict(spec)} is unknown to this version",
-        code="FL-AGGREGATE-RULE",
-        remedy="Install the version of fabric-fl that the task was made with.",
-    )
+    name = "median"
+
+    def build(self) -> Rule:
+        """Return the mean of each coordinate's one or two middle values."""
+        return Rule(trim=Trim(None), weighted=False)
+
+
+@dataclass(frozen=True)
+class TrimmedMean(NamedRule):
+    """The coordinate-wise trimmed mean."""
+
+    name = "trimmed-mean"
+    byzantine: int
+
+    def build(self) -> Rule:
+        """Return the mean of each coordinate without its `byzantine` smallest and largest values."""
+        return Rule(trim=Trim(self.byzantine), weighted=False, least=2 * self.byzantine + 1)

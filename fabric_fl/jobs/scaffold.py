@@ -29,7 +29,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.aggregation.robust import robust_rule
+from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning import TrainResult

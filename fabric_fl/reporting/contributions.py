@@ -117,7 +117,7 @@ def creation_notices(task: Task, *, in_form: bool = False) -> Iterator[str]:
     yield from _rule_notices(task, in_form)
     if task.budget and task.scoring.rule != "none":
         yield from _turn_notices(task, in_form)
-        yield from _krum_notices(task)
+        yield from _aggregation_notices(task)
         yield from _checking_notices(task, in_form)
 
 
@@ -141,17 +141,13 @@ def _turn_notices(task: Task, in_form: bool) -> Iterator[str]:
         )
 
 
-def _krum_notices(task: Task) -> Iterator[str]:
-    """Yield a warning that Krum or Multi-Krum aggregation pays only the updates that it keeps, if a task uses it."""
-    remedy = "To pay by contribution, use the rule `median`, `trimmed-mean` or `norm-bound`."
-    if task.aggregation.rule == "krum":
-        harm = ", in full even if it does harm" if task.scoring.is_cumulative else ""
-        yield f"The rule krum keeps one update in each round, and only that one is paid for training{harm}. {remedy}"
-    elif task.aggregation.rule == "multi-krum":
-        yield (
-            "The rule multi-krum excludes the most distant updates of each round, also honest ones, and these are not "
-            f"paid for training. {remedy}"
-        )
+def _aggregation_notices(task: Task) -> Iterator[str]:
+    """Yield a warning if the task's aggregation rule leaves honest updates unpaid."""
+    from fabric_fl.aggregation.rule_table import NAMED_RULES  # It loads numpy, which commands about the ledger avoid.
+
+    named = NAMED_RULES.get(task.aggregation.rule)
+    if named is not None and (notice := named.pay_notice(is_cumulative=task.scoring.is_cumulative)):
+        yield f"{notice} To pay by contribution, use the rule `median`, `trimmed-mean` or `norm-bound`."
 
 
 def _checking_notices(task: Task, in_form: bool) -> Iterator[str]:

@@ -22,7 +22,6 @@ from pathlib import Path
 
 from fabric_fl.aggregation import AggregationResult, BlobFile, Layout, ModelBlob, RoundInputs, UpdateInput, read_model
 from fabric_fl.aggregation.millionths import millionths
-from fabric_fl.aggregation.robust import rule_without_selection
 from fabric_fl.errors import FabricFLError
 
 MAX_PLAYERS = 10
@@ -103,9 +102,7 @@ def shapley_round(
         name: tuple(_write_zero_update(inputs, update, layout, directory) for update in row)
         for name, row in rows.items()
     }
-    combined = replace(
-        inputs, rule=rule_without_selection(inputs.rule)
-    )  # a zero must not change which updates are chosen
+    combined = replace(inputs, is_selected=True)  # a zero must not change which updates are chosen
 
     def worth(coalition: frozenset[str]) -> int:
         chosen = (row if name in coalition else zeros[name] for name, row in rows.items())

@@ -24,7 +24,8 @@ from fabric_fl.aggregation.masking.sums import NARROW_RANGE
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting
 from fabric_fl.aggregation.narrowing import random_rounding, within_norm
 from fabric_fl.aggregation.quantisation import BLOCK, Float64, Int32, quantise
-from fabric_fl.aggregation.robust import NormBound, robust_rule
+from fabric_fl.aggregation.robust import NormBound
+from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.server_optimizers import server_step
 from fabric_fl.aggregation.tensors import Layout, Tensors
 

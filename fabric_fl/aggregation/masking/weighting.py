@@ -14,7 +14,8 @@ from fabric_fl.aggregation.codec import MaskedBlob, UpdateHeader
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.sums import scale_shift
 from fabric_fl.aggregation.quantisation import Finish
-from fabric_fl.aggregation.robust import NormBound, clip_norm, robust_rule
+from fabric_fl.aggregation.robust import NormBound, clip_norm
+from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.tensors import Tensors
 
 

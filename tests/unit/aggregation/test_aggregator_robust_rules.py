@@ -17,9 +17,9 @@ from fabric_fl.aggregation import (
     leave_one_out_models,
     read_model,
     read_state,
+    robust_rule,
     write,
 )
-from fabric_fl.aggregation.robust import robust_rule
 
 RULES = [
     {"rule": "none"},

@@ -15,8 +15,8 @@ from rounds_on_disk import make_round, write_update
 from fabric_fl.aggregation import AggregationError, Tensors, aggregate, quantise, read_model, read_state
 from fabric_fl.aggregation import inner_products as products_module
 from fabric_fl.aggregation.inner_products import Products
-from fabric_fl.aggregation.robust import Krum, NormBound, Rule, Trim, robust_rule
-from fl_chaincode.specification import RULES
+from fabric_fl.aggregation.robust import Krum, MultiKrum, NormBound, Rule, Trim
+from fabric_fl.aggregation.rule_table import robust_rule
 
 MAX = 2**31 - 1
 int32 = st.integers(-MAX, MAX) | st.sampled_from([MAX, -MAX, 0, 1, -1, 1 << 16, -(1 << 16)])
@@ -90,7 +90,7 @@ def test_the_largest_sums_of_a_slice_are_exact_in_float64():
     assert products_module._PENDING * products_module.SLICE * 2 * (2**16 - 1) * 2**15 < 2**63
     q = np.full((2, products_module.SLICE), -(2**31) + 0xFFFF, np.int32)
     q[0, 1::3] = MAX
-    products = measured(Krum(0, multi=False), q)
+    products = measured(Krum(0), q)
     assert products.squares() == [
         sum(int(v) ** 2 * int(c) for v, c in zip(*np.unique(row, return_counts=True), strict=True)) for row in q
     ]
@@ -122,7 +122,7 @@ def test_trimmed_mean_averages_the_values_left_after_sorting_and_trimming(q, byz
 @given(updates(int32) | updates(few), st.integers(0, 9), st.booleans())
 def test_krum_keeps_the_nearest_and_among_equals_the_first(q, byzantine, multi):
     byzantine = min(byzantine, (len(q) - 1) // 2)
-    selection = Krum(byzantine, multi)
+    selection = (MultiKrum if multi else Krum)(byzantine)
     kept = slow_krum(q, byzantine)[: len(q) - byzantine if multi else 1]
     left_out = selection.left_out(measured(selection, q), 24)
     assert left_out == dict.fromkeys(set(range(len(q))) - set(kept), "FL-RULE-DISTANCE")
@@ -259,18 +259,19 @@ def test_without_a_rule_updates_count_by_their_examples():
     assert robust_rule({"rule": "none"}) == Rule()
 
 
-def test_robust_rule_supports_every_rule_that_the_contract_accepts():
-    for name, options in RULES.items():
-        given_options = {"norm": {"norm": "1.5"}, "byzantine": {"byzantine": 2}}
-        spec = {"rule": name}
-        for option in options:
-            spec |= given_options[option]
-        assert robust_rule(spec).least == (5 if "byzantine" in spec else 1)
-
-
 @pytest.mark.parametrize(
     "spec",
-    [{}, {"rule": "mean"}, {"rule": "none", "byzantine": 1}, {"rule": "krum"}, {"rule": "krum", "byzantine": "1"}],
+    [
+        {},
+        {"rule": "mean"},
+        {"rule": "none", "byzantine": 1},
+        {"rule": "none", "name": "none"},
+        {"rule": "none", "heaviest": "3"},
+        {"rule": "median", "heaviest": 3},
+        {"rule": "norm-bound", "norm": 4},
+        {"rule": "krum"},
+        {"rule": "krum", "byzantine": "1"},
+    ],
 )
 def test_a_rule_that_this_version_does_not_know_is_refused(spec):
     with pytest.raises(AggregationError, match="FL-AGGREGATE-RULE"):

@@ -1,0 +1,36 @@
+"""The aggregation rules by name. The contract has its own list, `ROBUST`, on which all members must agree."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import fields, replace
+from fractions import Fraction
+from typing import get_type_hints
+
+from fabric_fl.aggregation.errors import AggregationError
+from fabric_fl.aggregation.robust import Krum, Mean, Median, MultiKrum, NamedRule, NormBound, Rule, TrimmedMean
+
+_CLASSES: tuple[type[NamedRule], ...] = (Mean, NormBound, Median, TrimmedMean, Krum, MultiKrum)
+NAMED_RULES = {named.name: named for named in _CLASSES}
+
+
+def robust_rule(spec: Mapping[str, str | int]) -> Rule:
+    """Build the aggregation rule from a task's specification, e.g. `{"rule": "krum", "byzantine": 1}`.
+
+    Raises:
+        AggregationError: This version does not know the rule or one of its parameters.
+    """
+    named, heaviest = NAMED_RULES.get(str(spec.get("rule"))), spec.get("heaviest")
+    if named is not None and spec.keys() - {"rule", "heaviest"} == {option.name for option in fields(named)}:
+        types = {name: kind for name, kind in get_type_hints(named).items() if name in spec}
+        if all(isinstance(spec[name], str if kind is Fraction else kind) for name, kind in types.items()):
+            rule = named(**{name: kind(spec[name]) for name, kind in types.items()}).build()
+            if "heaviest" not in spec:
+                return rule
+            if rule.weighted and isinstance(heaviest, int):
+                return replace(rule, heaviest=heaviest)
+    raise AggregationError(
+        f"the rule {dict(spec)} is unknown to this version",
+        code="FL-AGGREGATE-RULE",
+        remedy="Install the version of fabric-fl that the task was made with.",
+    )

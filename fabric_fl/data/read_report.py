@@ -17,12 +17,14 @@ class Findings:
         questions: Open questions with an assumed answer, which do not stop a program.
         doubts: Warnings about values that may be wrong.
         notes: Notes on how the table was read.
+        unfit: Numbers of the rows with an invalid cell, if the other rows can still be used.
     """
 
     problems: list[Problem] = field(default_factory=list)
     questions: list[Question] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    unfit: set[int] = field(default_factory=set)
 
     def ask(self, question: Question | None, column: str = "") -> None:
         """Record a question for the table's owner, once. If it has no default answer, it becomes a blocking problem."""

@@ -10,88 +10,43 @@ import shlex
 import stat
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from importlib.util import find_spec
-from itertools import chain, compress, islice, tee
+from itertools import chain, compress, islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
-import numpy.typing as npt
 
 from fabric_fl.data.clarifications import ALL_SHEETS, QUOTED_ROWS, Question, meanings_of
-from fabric_fl.data.errors import MORE_CELLS, RANGE, OpenQuestionError, Problem, TableError
+from fabric_fl.data.errors import OpenQuestionError, Problem, TableError
 from fabric_fl.data.formats.column_buffer import new_buffer
 from fabric_fl.data.formats.delimited import text_layouts
 from fabric_fl.data.formats.sheets import joined_sheets, marked_rows_question, sheet_question
 from fabric_fl.data.formats.sniff import refuse_other_kinds
-from fabric_fl.data.formats.source import (
-    HEAD_ROWS,
-    ROWS_OF_PART,
-    Columns,
-    Layout,
-    Multiline,
-    Row,
-    RowBlock,
-    Skipped,
-    TypedCells,
-    columns_of,
-    frame_layout,
-)
+from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, RowBlock, TypedCells, frame_layout
 from fabric_fl.data.formats.workbook import is_workbook, sheet_layouts
 from fabric_fl.data.options import ReadingOptions, mapping_targets
 from fabric_fl.data.packed import is_folder, open_table
-from fabric_fl.data.parsing.booleans import Meanings
-from fabric_fl.data.parsing.categories import OTHER, words_of
-from fabric_fl.data.parsing.column_parser import (
-    DATES,
-    DECIMAL,
-    MAX_TRACKED_MISFITS,
-    NOTHING,
-    READINGS,
-    ColumnCandidate,
-    ColumnParser,
-)
-from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST
-from fabric_fl.data.parsing.header import (
-    Header,
-    HeaderFinder,
-    distinct_names,
-    header_variants,
-    units_row,
-    with_units,
-)
+from fabric_fl.data.parsing.categories import words_of
+from fabric_fl.data.parsing.column_parser import DATES, DECIMAL, READINGS, ColumnParser
+from fabric_fl.data.parsing.format_choice import FormatChoice
+from fabric_fl.data.parsing.header import Header, HeaderFinder, distinct_names, header_variants, units_row, with_units
 from fabric_fl.data.parsing.qualifiers import Qualifiers
-from fabric_fl.data.parsing.units import conversions, offered_units
+from fabric_fl.data.parsing.row_blocks import Numbers, RowSplitter
+from fabric_fl.data.parsing.units import conversions
+from fabric_fl.data.quality.column_report import ColumnReport
 from fabric_fl.data.quality.constant_outcome import constant_outcome_question
-from fabric_fl.data.quality.row_account import MERGED, TOTALS, RowAccount
+from fabric_fl.data.quality.row_account import TOTALS, RowAccount
 from fabric_fl.data.quality.row_grain import RowGrain
 from fabric_fl.data.quality.total_rows import Totals
 from fabric_fl.data.read_report import Findings
 from fabric_fl.data.schema import Category, Number, Schema, YesNo
-from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.table import Table
-from fabric_fl.data.values import Block, Integers, Mask, missing_in
-from fabric_fl.data.words import folded, heading, word_of
-from fl_device.rows import EMPTY, HEADERS, classify_row
-from hlf.osutil import portability
+from fabric_fl.data.values import Block, Mask
+from fabric_fl.data.words import heading, word_of
+from fl_device.rows import HEADERS, classify_row
 
-if TYPE_CHECKING:
-    from fabric_fl.data.formats.polars_reader import TypedReader
-
-_FIRST_BLOCK, _BLOCK = 2, 10  # The size of a block, in parts of `ROWS_OF_PART` rows.
-_LARGE_BLOCK = 200_000  # Cells at a time in a large text file: each block has a cost, whatever its size.
-_TYPED_BYTES = 4 << 20  # A smaller file is read before polars would be loaded.
-_TYPED_MEMORY = 2 << 30  # With less, polars is not used: it would end the process when memory runs out.
-_MAX_EXTRA_MISFITS = 100  # A candidate format is dropped once it has this many more invalid cells than the best one.
-_MAX_IMPLAUSIBLE_SHARE = 0.05  # Up to this share of a column's numbers may be implausible; they count as missing.
 _MAX_LISTED_HEADERS = 20
-_ANSWERS = {
-    DECIMAL: {",": "a comma, as in 1,5", ".": "a point, as in 1.5"},
-    DATES: {"day-first": "the day: 03/04 is in April", "month-first": "the month: 03/04 is in March"},
-}
 _SPARSE_ROW_DIVISOR = 2  # A row may not be a record if at least half of its cells are empty or invalid.
-
-Numbers = npt.NDArray[np.int64]
 
 
 @dataclass(frozen=True)
@@ -405,7 +360,7 @@ def _missing_column_problem(name: str, row: Row, header: Header) -> Problem:
 
 
 class _RowReader:
-    """Read the rows below a header, a block at a time."""
+    """Parse the rows below a header, a block at a time, and keep those that are records."""
 
     def __init__(
         self,
@@ -418,28 +373,19 @@ class _RowReader:
         *,
         each_by_itself: bool,
     ) -> None:
-        self._schema = schema
-        self._each_by_itself = each_by_itself
-        self._unfit = set[int]()
+        self._schema, self._options, self._layout, self._each_by_itself = schema, options, layout, each_by_itself
         self._header_row = layout.head[number]
-        self._rows = layout.rows()
-        self._next = layout.first + number + 1
+        rows = layout.rows()
         for _ in range(number + 1):
-            next(self._rows)
+            next(rows)
         self._above = [_normalise_cells_as_headers(self._header_row)]
         units = None
         if number + 1 < len(layout.head) and (units := units_row(layout.head[number + 1], header, schema)):
-            self._above.append(_normalise_cells_as_headers(next(self._rows)))
-            self._next += 1
-        first = list(islice(self._rows, HEAD_ROWS))
-        self._rows = chain(first, self._rows)
+            self._above.append(_normalise_cells_as_headers(next(rows)))
+        first, width = list(islice(rows, HEAD_ROWS)), len(self._header_row)
         header = with_units(header, [self._header_row, *first], schema, units or {})
         self._account = RowAccount(layout.head[: number + 1], layout.first, first, options.answers)
         self._qualifiers = Qualifiers([self._header_row, *first], header, schema, options.answers)
-        self._width = len(self._header_row)
-        self._layout = layout
-        self._typed = _typed_reader(layout, self._width)
-        self._uneven = 0
         missing = (*schema.missing, *options.missing)
         self._parsers = [
             ColumnParser(
@@ -453,33 +399,30 @@ class _RowReader:
             )
             for column in schema.file_columns
         ]
-        self._positions = {position for place in header.places.values() for position in place.positions.values()}
-        self._continued = _merged_continuation_rows(layout, self._positions)
-        self._options = options
         levels = (words_of(column) for column in schema.columns if isinstance(column, Category))
-        self._totals = Totals([row for row in first if len(row) == self._width], {*map(heading, chain(*levels))})
+        self._totals = Totals([row for row in first if len(row) == width], {*map(heading, chain(*levels))})
         self._meaning = None if schema.is_for_prediction else RowGrain(self._header_row, header, schema, options)
-        self._decimal = options.decimal
-        self._possible = dict(READINGS)
-        for answer, question in ((options.decimal, DECIMAL), (options.dates, DATES)):
-            if answer is not None:
-                self._possible[question] = (answer,)
+        self._formats = FormatChoice(self._parsers, options)
         self._numbers = new_buffer(folder)
         self._findings = Findings(doubts=list(layout.notes if _takes_any_word(schema) else ()))
-        self._wide = 0
+        positions = {position for place in header.places.values() for position in place.positions.values()}
+        rest, start = chain(first, rows), layout.first + number + len(self._above)
+        self._splitter = RowSplitter(
+            layout, rest, start, width, positions, self._parsers, self._account, self._findings, each_by_itself
+        )
 
     def run(self, about_sheets: Question | None) -> Examination:
         """Parse all rows, choose the decimal mark and date order, and return the table with its problems and notes."""
-        for numbers, rows in self._row_blocks():
+        for numbers, rows in self._splitter.blocks():
             self._parse_and_add_rows(numbers, rows)
-            self._drop_worse_formats(_MAX_EXTRA_MISFITS)
-        self._drop_worse_formats(1)
-        self._settle_year_first()
-        self._reject_ambiguous_format()
+            self._formats.drop_worse()
+        self._formats.settle(self._findings)
         findings, places = self._findings, self._numbers.whole().astype(np.int64, copy=False)
         findings.ask(about_sheets)
         self._report_irregular_rows(places)
-        values = {parser.column.name: self._final_column_values(parser) for parser in self._parsers}
+        report = ColumnReport(self._schema, self._options, self._layout, places, findings, self._each_by_itself)
+        possible = self._formats.possible
+        values = {parser.column.name: report.final_values(parser, possible[parser.open][0]) for parser in self._parsers}
         for question in self._qualifiers.questions():
             findings.ask(question)
         groups = None if self._schema.group is None else values.pop(self._schema.group.name)
@@ -493,120 +436,23 @@ class _RowReader:
         notes = tuple(dict.fromkeys((*self._layout.notes, *findings.notes, *findings.doubts)))
         questions, sentences = tuple(findings.questions), [question.sentence for question in findings.questions]
         table = replace(table, notes=(*notes, *sentences), doubts=(*findings.doubts, *sentences), questions=questions)
-        return Examination(table, tuple(findings.problems), notes, tuple(sorted(self._unfit)), questions)
+        return Examination(table, tuple(findings.problems), notes, tuple(sorted(findings.unfit)), questions)
 
     def _report_irregular_rows(self, places: Numbers) -> None:
         """Report skipped rows, rows with the wrong number of cells, hidden or struck-out data, and merged cells."""
         findings, layout = self._findings, self._layout
         self._account.report(findings)
-        if self._wide and self._each_by_itself:
-            findings.notes.append(f"row {self._wide} has another number of cells than the header")
-        elif self._wide:
-            text = f"row {self._wide} has more cells than the header: is a comma within a number taken for a separator?"
-            findings.problems.append(Problem(text))
-        if self._uneven:
-            text = (
-                f"row {self._uneven} has more or fewer cells than the header, and its cells are separated only by "
-                "spaces"
-            )
-            findings.problems.append(Problem(f"{text}: save the table as CSV"))
+        self._splitter.report_widths()
         for key, rows in layout.marked_rows.items():
             if key not in self._options.answers and (marked := int(np.isin(rows, places).sum())):
                 findings.ask(marked_rows_question(key, marked, len(places)))
-        for position in sorted(self._positions):
+        for position in sorted(self._splitter.positions):
             if position in layout.hidden_columns:
                 findings.doubts.append(f"the column {self._header_row[position]} is hidden in the sheet, and is read")
             if layout.merged.get(position):
                 findings.notes.append(
                     f"{self._header_row[position]}: the value of a merged cell counts for each of its rows"
                 )
-
-    def _final_column_values(self, parser: ColumnParser) -> Integers:
-        """Return a column's values under the chosen decimal mark or date order, and report their problems."""
-        reading, findings = self._possible[parser.open][0], self._findings
-        values, has_question = parser.candidates[reading].parts.whole(), False
-        if (meanings := parser.meanings(self._options.missing)) is not None:
-            has_question = self._ask_meaning(parser, meanings, values)
-            values = meanings.settle(values)
-            findings.notes += filter(None, [meanings.note()])
-        problems = len(findings.problems)
-        if not has_question:  # A question about the words replaces the messages about single cells.
-            self._report_column_problems(parser, reading)
-        can_check_distribution = (
-            len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_for_prediction
-        )
-        for question in parser.questions(values if can_check_distribution else None):
-            findings.ask(question, parser.column.name)
-        findings.doubts += filter(None, [parser.doubt(values) if can_check_distribution else None])
-        self._require_calculated(parser, values)
-        return values
-
-    def _row_blocks(self) -> Iterator[tuple[Numbers, RowBlock]]:
-        """Yield (row numbers, block of rows) for the whole table, with polars where possible for a large file."""
-        yield from islice(self._blocks_of_rows(_FIRST_BLOCK), 1)
-        size = (
-            max(_BLOCK, _LARGE_BLOCK // (self._width * ROWS_OF_PART)) if _is_large_text_file(self._layout) else _BLOCK
-        )
-        if self._typed is not None:
-            for rows in self._typed.blocks(self._next - self._layout.first, size * ROWS_OF_PART):
-                columns = [rows.column(position) for position in range(self._width)]
-                for parser in self._parsers:
-                    parser.glance(columns)
-                self._next += len(columns[0])
-                self._rows = self._typed.rest()
-                yield np.arange(self._next - len(columns[0]), self._next), rows
-            self._rows = self._typed.rest()
-        yield from self._blocks_of_rows(size)
-
-    def _blocks_of_rows(self, size: int) -> Iterator[tuple[Numbers, RowBlock]]:
-        """Yield (row numbers, block of rows) for the rest of the table, without using polars.
-
-        Each block joins up to `size` of the batches that `_row_batches` yields.
-        """
-        while parts := list(islice(self._row_batches(), size)):
-            yield np.concatenate([numbers for numbers, _ in parts]), RowBlock([columns for _, columns in parts])
-
-    def _row_batches(self) -> Iterator[tuple[Numbers, Columns]]:
-        """Yield the remaining rows in small batches, each as its row numbers and its cells by column."""
-        while rows := list(islice(self._rows, ROWS_OF_PART)):
-            numbers = np.arange(self._next, self._next + len(rows))
-            self._next += len(rows)
-            if self._continued:
-                rows = [
-                    Skipped(MERGED) if at in self._continued else row for at, row in zip(numbers, rows, strict=True)
-                ]
-            if Multiline in set(map(type, rows)):
-                self._account.check_quotes(numbers, rows)
-            if set(map(len, rows)) != {self._width}:
-                numbers, rows = self._fit_rows_to_header(numbers, rows)
-            if rows:
-                columns = columns_of(rows)
-                for parser in self._parsers:
-                    parser.glance(columns)
-                yield numbers, columns
-
-    def _fit_rows_to_header(self, numbers: Numbers, rows: list[Row]) -> tuple[Numbers, list[Row]]:
-        """Pad or cut each row to the header's length, and drop empty rows. Programs omit or add trailing cells."""
-        kept: list[tuple[int, Row]] = []
-        for number, row in zip(numbers.tolist(), rows, strict=True):
-            if not row:
-                self._account.exclude(row.kind if isinstance(row, Skipped) else EMPTY, number)
-                continue
-            is_uneven = self._layout.exact and len(row) != self._width
-            is_wide = len(row) > self._width and any(map(word_of, row[self._width :]))
-            if (is_uneven or is_wide) and self._each_by_itself:
-                self._unfit.add(number)
-                self._wide = self._wide or number
-            elif is_uneven:
-                self._uneven = self._uneven or number
-                continue
-            elif is_wide:
-                self._wide = self._wide or number
-                continue
-            elif len(row) != self._width:
-                self._account.note_width(number, len(row))
-            kept.append((number, [*row[: self._width], *[""] * (self._width - len(row))]))
-        return np.array([number for number, _ in kept], np.int64), [row for _, row in kept]
 
     def _parse_and_add_rows(self, numbers: Numbers, rows: RowBlock) -> None:
         """Parse a batch of rows, skip those that are not records (such as totals), and store the values of the rest.
@@ -618,7 +464,7 @@ class _RowReader:
         unusable = np.zeros(len(numbers), np.int64)
         for parser in self._parsers:
             cells = parser.cells(rows, len(numbers))
-            blocks = parser.read(rows, cells, self._possible[parser.open])
+            blocks = parser.read(rows, cells, self._formats.possible[parser.open])
             taken.append((parser, cells, blocks))
             absent = [block.absent for block in blocks.values() if block.absent is not None]
             if len(absent) == len(blocks) and parser.column is not self._schema.group:
@@ -632,17 +478,13 @@ class _RowReader:
         self._numbers.add(numbers)
         self._account.add_records(numbers)
         if self._meaning is not None:
-            self._meaning.add(rows, is_record, numbers, None if self._typed is None else self._typed.hashes)
+            typed = self._splitter.typed
+            self._meaning.add(rows, is_record, numbers, None if typed is None else typed.hashes)
         for parser, cells, blocks in taken:
             for reading, block in blocks.items():
                 quoted = parser.at_fault(rows, cells, reading, block)
                 kept = list(compress(quoted, is_record)) if excluded else quoted
                 parser.candidates[reading].add(block.without(excluded) if excluded else block, numbers, kept)
-
-    def _peek_remaining_rows(self) -> Iterator[Row]:
-        """Return an iterator over the rows that have not been read yet, without consuming them."""
-        self._rows, later = tee(self._rows)
-        return later
 
     def _repeats_name(self, taken: Sequence[tuple[ColumnParser, Sequence[object], dict[str, Block]]]) -> Mask:
         """Return a mask of the rows that may repeat the header row, judging by the first column that is parsed.
@@ -666,194 +508,11 @@ class _RowReader:
         }
         kinds = {index: kind for index, row in words.items() if (kind := classify_row(row, self._above))}
         sparse = {index: words[index] for index in np.flatnonzero(is_sparse).tolist()}
-        totals = self._totals.among(rows, len(numbers), sparse, self._peek_remaining_rows)
+        totals = self._totals.among(rows, len(numbers), sparse, self._splitter.peek)
         kinds |= {index: TOTALS for index in totals if kinds.get(index) != HEADERS}
         for index in sorted(kinds):
             self._account.exclude(kinds[index], int(numbers[index]))
         return sorted(kinds)
-
-    def _drop_worse_formats(self, lead: int) -> None:
-        """Stop trying each decimal mark or date order that fits the file clearly worse than the best one.
-
-        Clearly worse means that at least `lead` more cells are invalid or implausible when parsed with it.
-        """
-        for question, answers in self._possible.items():
-            if len(answers) == 1:
-                continue
-            parsers = [parser for parser in self._parsers if parser.open == question]
-            misfits = {answer: sum(parser.candidates[answer].unfit for parser in parsers) for answer in answers}
-            least = min(misfits.values())
-            self._possible[question] = tuple(answer for answer in answers if misfits[answer] < least + lead)
-            for parser in parsers:
-                for given_up in parser.candidates.keys() - set(self._possible[question]):
-                    del parser.candidates[given_up]
-
-    def _settle_year_first(self) -> None:
-        """Choose the order for dates like 24-01-30, preferring year-last if it fits as well as year-first.
-
-        If the two orders give different values in a column, record a question to the table's owner.
-        """
-        first, *others = self._possible[DATES]
-        if YEAR_FIRST not in others:
-            return
-        self._possible[DATES] = (first, *others[:-1])
-        for parser in (parser for parser in self._parsers if parser.open == DATES):
-            if not _have_equal_values(parser.candidates[first], parser.candidates.pop(YEAR_FIRST)):
-                name = parser.column.name
-                text = f"{name}: the years have two digits, and could also come first. How is 24-01-30 meant?"
-                choices = {first: "the year is last", YEAR_FIRST: "the year is first"}
-                self._findings.ask(Question(text, "", choices, DATES, first))
-
-    def _reject_ambiguous_format(self) -> None:
-        """Raise an error if two decimal marks or date orders both fit the file and give different values."""
-        for question, answers in self._possible.items():
-            parsers = [parser for parser in self._parsers if parser.open == question]
-            for parser in parsers:
-                if len(answers) == 1:
-                    candidate = parser.candidates[answers[0]]
-                    if candidate.unclear and self._is_decimal_mark_unproven(parser, answers[0]):
-                        raise _ambiguity_error(parser.column.name, question, candidate.unclear[0])
-                    continue
-                first, second = (parser.candidates[answer] for answer in answers)
-                if _have_equal_values(first, second):
-                    continue
-                if all(
-                    sum(each.candidates[answer].misfits for each in self._parsers if answer in each.candidates)
-                    for answer in answers
-                ):
-                    continue  # Both formats leave invalid cells, which are reported instead.
-                raise _ambiguity_error(parser.column.name, question)
-
-    def _ask_meaning(self, parser: ColumnParser, meanings: Meanings, values: Integers) -> bool:
-        """Record a question to the table's owner about which unrecognised values of a yes-no column mean yes or no.
-
-        Return whether that question was recorded. Also report if the owner seems to have declared the column's word for
-        yes, or its word for no, to be a missing value by mistake (with the option `--missing`).
-        """
-        if left_out := meanings.missing_answer_question():
-            if parser.column.name == self._schema.target:
-                self._findings.problems.append(left_out)
-            else:
-                self._findings.doubts.append(left_out.text)
-        question = meanings.question()
-        others = np.flatnonzero(values == OTHER)
-        if question is None or (self._each_by_itself and parser.candidates[NOTHING].misfits == 1):
-            return False  # The words are known, or the only unknown one is a typo.
-        if self._each_by_itself and len(others) == 1:
-            row = int(self._numbers.whole()[others[0]])
-            self._unfit.add(row)
-            self._findings.doubts.append(f"row {row}, {question.text}")
-        else:
-            self._findings.problems.append(question)
-        return True
-
-    def _is_decimal_mark_unproven(self, parser: ColumnParser, mark: str) -> bool:
-        """Return whether neither the owner nor another cell of the column says what its decimal mark is."""
-        return self._decimal is None and parser.numbers is not None and mark not in parser.numbers.proven
-
-    def _require_calculated(self, parser: ColumnParser, values: Integers) -> None:
-        """Report a column with formulas that have no result, because no spreadsheet has calculated them yet."""
-        positions = set(parser.place.positions.values()) if parser.place is not None else set()
-        if positions & self._layout.uncalculated and ((values == missing_in(values)) | (values == 0)).any():
-            text = f"{parser.column.name}: has formulas that have not been calculated yet"
-            self._findings.problems.append(Problem(f"{text}; open the file in a spreadsheet and save it"))
-
-    def _ineffective_option_warnings(
-        self, parser: ColumnParser, column: Number, candidate: ColumnCandidate
-    ) -> Iterator[str]:
-        """Yield a warning for each of the user's options, such as `--unit`, that has no effect on a column."""
-        unit = self._options.units.get(column.name)
-        if parser.named is not None and unit not in (None, parser.named):
-            option = f"--unit {column.name}={unit}"
-            yield f"{column.name}: the file says that these are {parser.named}; {option} has no effect"
-        low, high = column.bounds
-        for word in self._options.missing:
-            code = parser.numbers.exact(folded(word), ".") if parser.numbers is not None else None
-            if code is not None and low <= code <= high and any((part == code).any() for part in candidate.parts):
-                option = shlex.join(("--answer", f"{column.name}:{word}=missing"))
-                yield f"{column.name}: {word} is plausible, and stays a value; to count it as missing, use {option}"
-
-    def _report_column_problems(self, parser: ColumnParser, reading: str) -> None:
-        """Report a column's invalid cells, implausible values, missing values and rounding loss to its owner."""
-        column, candidate, doubts = parser.column, parser.candidates[reading], self._findings.doubts
-        misfits, more = list[Problem](), candidate.misfits
-        for problem in (parser.misfit(row, cell, reading) for row, cell in candidate.quoted):
-            if problem.question is None or all(problem.question != other.question for other in misfits):
-                misfits.append(problem)
-                more -= 1
-        if more:
-            misfits.append(Problem(f"{column.name}: {more} more such cells", column=column.name, kind=MORE_CELLS))
-        if self._each_by_itself and candidate.misfits <= min(candidate.given + candidate.outside, MAX_TRACKED_MISFITS):
-            self._unfit.update(number for rows in candidate.unfit_rows for number in rows.tolist())
-            doubts += [problem.text for problem in misfits]
-        else:
-            self._findings.problems += misfits
-        if (
-            parser.place is not None
-            and not candidate.given
-            and not candidate.misfits
-            and not candidate.outside
-            and candidate.parts
-        ):
-            doubts.append(f"{column.name}: no record has a value")
-        if isinstance(column, Category) and parser.place is not None and column.name != self._schema.target:
-            lacking = len(candidate.parts) - candidate.given - candidate.misfits
-            if lacking and candidate.given:
-                self._findings.notes.append(
-                    f"{column.name}: {lacking} records without a value stay, with none of its levels"
-                )
-        if not isinstance(column, Number):
-            return
-        if parser.numbers is not None and parser.numbers.has_flags:
-            self._findings.notes.append(
-                f"{column.name}: the flags for high and low values, such as H and L, are ignored"
-            )
-        if loss := candidate.rounded.loss(column, candidate.parts):
-            doubts.append(loss)
-        doubts += self._ineffective_option_warnings(parser, column, candidate)
-        if not candidate.outside:
-            return
-        count = candidate.outside + candidate.given
-        within = f"not within {column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
-        where = ", ".join(map(str, candidate.far)) + (", …" if candidate.outside > len(candidate.far) else "")
-        fitting = [unit for unit in offered_units(column) if parser.numbers is not None and parser.numbers.fits(unit)]
-        is_clear = (
-            {*fitting}.isdisjoint(units_of(column)) or parser.named is not None or column.name in self._options.units
-        )
-        if candidate.outside <= count * _MAX_IMPLAUSIBLE_SHARE or (
-            self._each_by_itself and is_clear and candidate.outside <= candidate.given
-        ):
-            doubts.append(
-                f"{column.name}: {candidate.outside} of {count} values are {within} and count as missing (rows {where})"
-            )
-            return
-        remedy = "correct the unit in the file" if parser.named else f"--unit {column.name}={' or '.join(fitting[:1])}"
-        hint = f"; as {' or '.join(fitting)} they would be: {remedy}" if fitting else ""
-        which = f" (rows {where})" if candidate.given else ""
-        fault = f"{candidate.outside} of {count} values are {within}{which}"
-        units = () if parser.named else tuple(fitting)
-        self._findings.problems.append(
-            Problem(f"{column.name}: {fault}{hint}", column=column.name, kind=RANGE, fault=fault, choices=units)
-        )
-
-
-def _is_large_text_file(layout: Layout) -> bool:
-    """Return whether the table is a text file large enough to be worth parsing with polars."""
-    return layout.text is not None and layout.text.size >= _TYPED_BYTES
-
-
-def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
-    """Return a polars-based reader for a large text file; None if polars is not installed, or would not help.
-
-    Small files, files with one column and computers with little memory use Python's `csv` module instead.
-    """
-    if layout.text is None or not _is_large_text_file(layout) or width < 2:
-        return None
-    if find_spec("polars") is None or portability.memory() < _TYPED_MEMORY:
-        return None
-    from fabric_fl.data.formats.polars_reader import TypedReader
-
-    return TypedReader(layout.text, width)
 
 
 def _normalise_cells_as_headers(row: Row) -> list[str]:
@@ -867,30 +526,3 @@ def _takes_any_word(schema: Schema) -> bool:
     Such a level would silently accept text that was decoded with the wrong character encoding.
     """
     return any(isinstance(column, Category) and "*" in words_of(column) for column in schema.columns)
-
-
-def _ambiguity_error(column: str, question: str, row: int = 0) -> TableError:
-    """Build the error that asks a table's owner which decimal mark, or which order of day and month, it uses."""
-    where = f"row {row}, {column}" if row else column
-    open_, answers = {
-        DECIMAL: ("is the decimal mark a point or a comma?", "point or comma"),
-        DATES: ("is the day or the month first?", " or ".join(ORDERS)),
-    }[question]
-    remedy = f"Say which: --{question} {answers}."
-    open_question = Question(f"{where}: {open_}", "", _ANSWERS[question], question)
-    return OpenQuestionError(f"{where}: {open_} Both are plausible", open_question, remedy, column)
-
-
-def _have_equal_values(one: ColumnCandidate, other: ColumnCandidate) -> bool:
-    """Return whether two candidate parses of a column gave the same values."""
-    return all(a is b or np.array_equal(a, b) for a, b in zip(one.parts, other.parts, strict=True))
-
-
-def _merged_continuation_rows(layout: Layout, positions: set[int]) -> set[int]:
-    """Return the numbers of the spreadsheet rows that only continue cells merged with the row above.
-
-    Only the columns at `positions` are considered. Such rows are not separate records.
-    """
-    if not all(layout.merged.get(position) for position in positions):
-        return set()
-    return set.intersection(*({*chain(*layout.merged[position])} for position in positions))

@@ -8,8 +8,9 @@ from dataclasses import replace
 import pytest
 from soaking import times
 
-from fabric_fl.data import ReadingOptions, TableError, examine, read_schema, reader
+from fabric_fl.data import ReadingOptions, TableError, examine, read_schema
 from fabric_fl.data.formats import polars_reader
+from fabric_fl.data.parsing import row_blocks
 
 SCHEMA = """
 columns:
@@ -99,14 +100,14 @@ def compare(tmp_path, monkeypatch):
     """Read a file with both readers, in small blocks; return how many blocks polars has read."""
     (tmp_path / "schema.yaml").write_text(SCHEMA, encoding="utf-8")
     schema, blocks, block = read_schema(tmp_path / "schema.yaml"), [], polars_reader._Block
-    monkeypatch.setattr(reader, "ROWS_OF_PART", 4)
-    monkeypatch.setattr(reader, "_TYPED_MEMORY", 0)
-    monkeypatch.setattr(reader, "_LARGE_BLOCK", 0)
+    monkeypatch.setattr(row_blocks, "ROWS_OF_PART", 4)
+    monkeypatch.setattr(row_blocks, "_TYPED_MEMORY", 0)
+    monkeypatch.setattr(row_blocks, "_LARGE_BLOCK", 0)
     monkeypatch.setattr(polars_reader, "_MOST_BLOCKS", 2)
     monkeypatch.setattr(block, "__init__", lambda *given, own=block.__init__: blocks.append(own(*given)))
 
     def outcome(path, least_bytes, **more):
-        monkeypatch.setattr(reader, "_TYPED_BYTES", least_bytes)
+        monkeypatch.setattr(row_blocks, "_TYPED_BYTES", least_bytes)
         try:
             examined = examine(path, schema, **more)
         except TableError as error:
@@ -179,5 +180,5 @@ def test_a_table_is_read_into_a_folder_with_both_readers(compare, tmp_path):
 
 
 def test_without_polars_a_large_file_is_read_all_the_same(compare, tmp_path, monkeypatch):
-    monkeypatch.setattr(reader, "find_spec", lambda _: None)
+    monkeypatch.setattr(row_blocks, "find_spec", lambda _: None)
     assert compare(saved(tmp_path, plain_lines())) == 0

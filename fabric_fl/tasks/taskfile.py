@@ -176,21 +176,8 @@ def read_task(
     return replace(draft, defaults=draft.defaults | {"sending"})
 
 
-def _build_draft(
-    fields: Mapping[str, Field],
-    root: Field,
-    path: Path,
-    described: ModelDescription | None,
-    scoring: Mapping[str, Any] | None,
-    fetch: Fetch | None,
-    *,
-    inherits: bool,
-) -> TaskDraft:
-    """Check the parsed fields of a task file, fill in defaults, build the initial model, and return a `TaskDraft`.
-
-    `inherits` says whether a task that continues an earlier one also takes over its settings.
-    """
-    as_written = fields
+def _active_fields(fields: Mapping[str, Field], root: Field, *, has_model: bool) -> tuple[dict[str, Field], list[str]]:
+    """Return the fields under the ledger's names, without those that `none` turns off; and the names of those."""
     for name, ledger_name in LEDGER_NAMES.items():
         if name in fields and ledger_name in fields:
             raise fields[ledger_name].error(f"leave it out: it is the earlier name of `{name}`")
@@ -201,8 +188,13 @@ def _build_draft(
         raise fields["trainers"].error("still to be answered: list the trainers, by their registered names")
     if "policy" in fields and "data" in fields:
         raise fields["data"].error("leave it out: a rule for decisions is learnt from logs, which have no columns")
-    if described is None and not {"model", "data", "policy"} & set(fields):
+    if not has_model and not {"model", "data", "policy"} & set(fields):
         raise root.error("`model` is missing, or `data`, the schema of all tables")
+    return fields, turned_off
+
+
+def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[dict[str, Any], tuple[str, ...]]:
+    """Return the settings as the ledger writes them, and warnings. Those that it omits are added to `turned_off`."""
     given = {
         name: field.plain()
         for name, field in fields.items()
@@ -225,6 +217,26 @@ def _build_draft(
         given["worth"] = "none"
     elif "worth" in fields:
         turned_off.append("worth")
+    return given, notes
+
+
+def _build_draft(
+    fields: Mapping[str, Field],
+    root: Field,
+    path: Path,
+    described: ModelDescription | None,
+    scoring: Mapping[str, Any] | None,
+    fetch: Fetch | None,
+    *,
+    inherits: bool,
+) -> TaskDraft:
+    """Check the parsed fields of a task file, fill in defaults, build the initial model, and return a `TaskDraft`.
+
+    `inherits` says whether a task that continues an earlier one also takes over its settings.
+    """
+    as_written = fields
+    fields, turned_off = _active_fields(fields, root, has_model=described is not None)
+    given, notes = _ledger_values(fields, turned_off)
     trainers = sum(1 for _ in fields["trainers"].sequence())
     terms = _read_schema(fields, path)
     if "policy" in fields:
@@ -254,23 +266,62 @@ def _build_draft(
         model, initial, request, follows = _read_model(model_field, path, terms, trainers, private="privacy" in fields)
     else:
         (model, initial), request, follows = described.encoded(), None, described.task
+    notes += _review_model(fields, model_field, model, terms)
+    spec = _complete_settings(fields, given, scoring, model, follows, terms, trainers, is_built=request is not None)
+    notes += _add_privacy(spec, fields, described, terms, earlier)
+    notes += _check_training(spec, fields, root, initial)
+    defaults = frozenset(spec.keys() - fields.keys() - taken - {"model"})
+    return TaskDraft(spec, initial, notes, request, defaults, uninherited)
+
+
+def _review_model(
+    fields: Mapping[str, Field], model_field: Field, model: Mapping[str, Any], terms: DataSpec | None
+) -> tuple[str, ...]:
+    """Reject a model that does not suit the task's schema, plan or policy, and return warnings about it."""
+    notes: tuple[str, ...] = ()
     if terms is not None and (review := kind_of(model["kind"]).review):
         notes = (*notes, *import_object(review)(model, terms, fields.get("plan", model_field)))
     if terms is not None and terms.plan is not None and terms.plan.impossible and model["kind"] not in STUDIES:
         raise fields["plan"].error(f"a task of the kind {model['kind']} cannot exclude people: leave out `impossible`")
     if terms is not None and terms.policy is not None:
         _require_q_network(fields.get("model") or fields["policy"], model, terms.policy)
+    return notes
+
+
+def _complete_settings(
+    fields: Mapping[str, Field],
+    given: dict[str, Any],
+    scoring: Mapping[str, Any] | None,
+    model: dict[str, Any],
+    follows: Mapping[str, Any],
+    terms: DataSpec | None,
+    trainers: int,
+    *,
+    is_built: bool,
+) -> dict[str, Any]:
+    """Return the specification: the `given` settings, those that the model or its kind requires, and defaults."""
     fixed = {**kind_of(model["kind"]).fixed(trainers), **follows}
     for name, value in fixed.items():
         # A draft has this scoring, and people turn drafts into analyses by adding a `model`.
         if name in fields and given[name] not in (value, RECOMMENDED_SCORING):
             raise fields[name].error(f"a model of the kind {model['kind']} needs {value} here; leave this field out")
-    known = model["kind"] == "numpy-mlp" or (model["kind"] == "keras" and request is not None)
+    known = model["kind"] == "numpy-mlp" or (model["kind"] == "keras" and is_built)
     if not known or "privacy" in fields or (terms is not None and terms.policy is not None):
         given.setdefault("aggregation", dict(NO_RULE))
     if scoring is not None and isinstance(given.setdefault("scoring", {}), dict):
         given["scoring"] = {**scoring, **given["scoring"]}
-    spec = with_defaults(given | fixed | {"model": model})
+    return with_defaults(given | fixed | {"model": model})
+
+
+def _add_privacy(
+    spec: dict[str, Any],
+    fields: Mapping[str, Field],
+    described: ModelDescription | None,
+    terms: DataSpec | None,
+    earlier: Task | None,
+) -> tuple[str, ...]:
+    """Add the noise that the field `privacy` asks for to `spec`, and return warnings about what it does not cover."""
+    model = spec["model"]
     if "privacy" in fields:
         if kind_of(model["kind"]).results:
             raise fields["privacy"].error(
@@ -284,11 +335,17 @@ def _build_draft(
             exact = "the initial counts are exact, and the privacy budget does not cover them"
             usual = "there are none if the schema says what is `usual` for each number"
             unscaled = ", ".join(terms.schema.unscaled)
-            notes = (*notes, fields["privacy"].remark(f"{exact}; {usual}: {unscaled}"))
+            return (fields["privacy"].remark(f"{exact}; {usual}: {unscaled}"),)
+    return ()
+
+
+def _check_training(spec: dict[str, Any], fields: Mapping[str, Field], root: Field, initial: bytes) -> tuple[str, ...]:
+    """Check the settings for training and measuring against the model, complete them, and return warnings."""
+    model = spec["model"]
     with _errors_at(fields.get("training", root)):
         require_training(spec)
     spec["server"], warnings = with_statistics(spec, initial)
-    notes = (*notes, *map(fields.get("server", root).remark, warnings))
+    notes = tuple(map(fields.get("server", root).remark, warnings))
     if "own" in fields:
         spec["own"] = [pattern.string(r"\S{1,200}", "a pattern such as head.*") for pattern in fields["own"].sequence()]
     if "own" in spec:
@@ -301,9 +358,7 @@ def _build_draft(
         names = [name.string(r".+", "the name of a metric") for name in fields["metrics"].sequence()]
         with _errors_at(fields["metrics"]):
             check_metrics(model["loss"], names)
-    return TaskDraft(
-        spec, initial, notes, request, frozenset(spec.keys() - fields.keys() - taken - {"model"}), uninherited
-    )
+    return notes
 
 
 @contextmanager

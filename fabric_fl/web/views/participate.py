@@ -309,33 +309,37 @@ class PartPage(Page):
 
 def part_routes(service: Service, pages: Pages, organisation: Organisation, job_services: JobServices) -> list[Route]:
     """Return the routes on which a data manager joins a task with a table, stops taking part, or declines the task."""
-    me = service.caller.msp_id
-    looked = AsyncLRUCache(16)
+    handlers = _PartHandlers(service, pages, organisation, job_services, _TablePreviews(service, job_services))
+    page = "/tasks/{task}/part"
+    return [
+        Route(page, for_role(DATA_MANAGER, handlers.show), methods=["GET"]),
+        Route(page, for_role(DATA_MANAGER, handlers.save), methods=["POST"]),
+        Route(f"{page}/file", for_role(DATA_MANAGER, handlers.bring), methods=["POST"]),
+        Route(f"{page}/end", for_role(DATA_MANAGER, handlers.end), methods=["POST"]),
+        Route(f"{page}/refuse", for_role(DATA_MANAGER, handlers.refuse), methods=["POST"]),
+    ]
 
-    def invitation(task: str) -> Invitation:
-        with service.snapshot() as snapshot:
-            record = Question(mirrored_ledger(snapshot), task).current
-        return Invitation(record, terms_of(record.data), required_input(record.to_json(), me))
+
+class _TablePreviews:
+    """Previews and dry runs of the table that a data manager has chosen. Each needs a process, so they are cached."""
+
+    def __init__(self, service: Service, job_services: JobServices) -> None:
+        self._service, self._job_services, self._cache = service, job_services, AsyncLRUCache(16)
 
     async def seen(
-        invited: Invitation, choice: TableChoice
+        self, invited: Invitation, choice: TableChoice
     ) -> tuple[StoredTable | None, TablePreview | None, FabricFLError | None]:
         """Return the chosen table, its preview with matched columns, and the error if it cannot be read."""
         if not choice.file:
             return None, None, None
         try:
-            file = job_services.tables.find(choice.file)
+            file = self._job_services.tables.find(choice.file)
             if invited.brings != TABLE or invited.terms is None:
                 return file, None, None
-            arguments = (
-                invited.terms,
-                file.path,
-                choice.said,
-                dict(job_services.choices.earlier_mappings),
-                job_services.settings,
-            )
-            key = (repr(arguments), service.changes.number)  # other analyses may have begun since
-            table = await looked.get(
+            earlier = dict(self._job_services.choices.earlier_mappings)
+            arguments = (invited.terms, file.path, choice.said, earlier, self._job_services.settings)
+            key = (repr(arguments), self._service.changes.number)  # other analyses may have begun since
+            table = await self._cache.get(
                 key, lambda: run_in_subprocess(preview_table, *arguments, invited.task, seconds=seconds_for(file.size))
             )
         except FileRefused as error:
@@ -345,29 +349,47 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
         return file, table, None
 
     async def rehearsed(
-        invited: Invitation, file: StoredTable | None, table: TablePreview | None
+        self, invited: Invitation, file: StoredTable | None, table: TablePreview | None
     ) -> tuple[tuple[str, ...], FabricFLError | None]:
         """Dry-run a matched table. Return the notices to read before joining, and any error that would stop it."""
         if file is None or table is None or not table.is_ready:
             return (), None
-        key = (file.id, invited.task.id, repr(table.reading), service.changes.number)
+        key = (file.id, invited.task.id, repr(table.reading), self._service.changes.number)
         try:
-            return await looked.get(key, lambda: job_services.rehearse(invited.task, file, table.reading)), None
+            notices = await self._cache.get(key, lambda: self._job_services.rehearse(invited.task, file, table.reading))
         except TableError as error:
             return (), file.page_error(error)
+        return notices, None
 
-    async def show(request: Request) -> Response:
-        task = request.path_params["task"]
-        invited = invitation(task)
+
+@dataclass(frozen=True)
+class _PartHandlers:
+    """The HTTP handlers of the page on which a data manager joins a task."""
+
+    service: Service
+    pages: Pages
+    organisation: Organisation
+    job_services: JobServices
+    previews: _TablePreviews
+
+    def _invitation(self, task: str) -> Invitation:
+        with self.service.snapshot() as snapshot:
+            record = Question(mirrored_ledger(snapshot), task).current
+        return Invitation(record, terms_of(record.data), required_input(record.to_json(), self.service.caller.msp_id))
+
+    async def show(self, request: Request) -> Response:
+        task, me = request.path_params["task"], self.service.caller.msp_id
+        invited = self._invitation(task)
         record, terms = invited.task, invited.terms
-        with service.snapshot() as snapshot:
-            report = queries.task_report(snapshot, service.caller, record.id)
-            is_missing = me in missing(mirrored_ledger(snapshot, service.caller).status(record.id))
+        with self.service.snapshot() as snapshot:
+            report = queries.task_report(snapshot, self.service.caller, record.id)
+            is_missing = me in missing(mirrored_ledger(snapshot, self.service.caller).status(record.id))
             has_ended, contact = queries.has_ended(snapshot, task), queries.member(snapshot, record.sponsor).contact
-        choice, state = job_services.choices.of(task), job_services.jobs.state(task)
-        file, table, problem = (None, None, None) if state is not None or has_ended else await seen(invited, choice)
-        warnings, obstacle = await rehearsed(invited, file, table)
-        approval = _approval_status(job_services, task, record)
+        choice, state = self.job_services.choices.of(task), self.job_services.jobs.state(task)
+        is_open = state is None and not has_ended
+        file, table, problem = await self.previews.seen(invited, choice) if is_open else (None, None, None)
+        warnings, obstacle = await self.previews.rehearsed(invited, file, table)
+        approval = _approval_status(self.job_services, task, record)
         steps = [_FILE, *[_COLUMNS] * (invited.brings == TABLE), *[_APPROVAL] * (approval is not None), _RUNS]
         page = PartPage(
             live=state is not None,
@@ -391,7 +413,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
             step=_current_step(state, table, approval),
             state=state,
             approval=approval,
-            is_approved=job_services.approvals.current_approval(task) is not None,
+            is_approved=self.job_services.approvals.current_approval(task) is not None,
             file=file,
             problem=problem,
             seen=table,
@@ -401,74 +423,67 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, job_
             look_again="again" in request.query_params,
             is_changed=request.query_params.get("again") == "changed",
         )
-        return await run_in_threadpool(pages.show, request, page)
+        return await run_in_threadpool(self.pages.show, request, page)
 
-    async def bring(request: Request) -> Response:
+    async def bring(self, request: Request) -> Response:
         """Put a table that has just arrived in the place of an earlier one."""
         task, form = request.path_params["task"], await posted_form(request)
-        old, new, who = job_services.choices.of(task), form.get("file", ""), logged_in(request).actor
+        old, new, who = self.job_services.choices.of(task), form.get("file", ""), logged_in(request).actor
         if new:
-            job_services.tables.of(who, new)  # or it is rejected
-        invited = invitation(task)
-        table = (await seen(invited, TableChoice(new, old.said)))[1]
+            self.job_services.tables.of(who, new)  # or it is rejected
+        invited = self._invitation(task)
+        table = (await self.previews.seen(invited, TableChoice(new, old.said)))[1]
         # most likely the same table, in which a cell was corrected
         is_same = not new or (table is not None and old.said.columns.keys() <= {*table.headers})
-        said = old.said if is_same else ReadingOptions(missing=job_services.choices.missing_words)
+        said = old.said if is_same else ReadingOptions(missing=self.job_services.choices.missing_words)
         if new and invited.terms is not None:
             said = said.for_another_table(invited.terms.schema)
-        job_services.choices.save(task, TableChoice(new, said, old.hands if is_same else ()))
-        if old.file and old.file != new and not job_services.jobs.is_table_in_use(old.file):
-            job_services.tables.delete(old.file)
+        self.job_services.choices.save(task, TableChoice(new, said, old.hands if is_same else ()))
+        if old.file and old.file != new and not self.job_services.jobs.is_table_in_use(old.file):
+            self.job_services.tables.delete(old.file)
         return RedirectResponse(request.url.path.removesuffix("/file"), 303)
 
-    async def save(request: Request) -> Response:
+    async def save(self, request: Request) -> Response:
         """Store the answers about a table. Start the job if requested, if they are complete and match the preview."""
         task, form = request.path_params["task"], await posted_form(request)
-        invited, before, who = invitation(task), job_services.choices.of(task), logged_in(request).actor
-        said = apply_preview_replies((await seen(invited, before))[1] or TablePreview(), before.said, form)
+        invited, before, who = self._invitation(task), self.job_services.choices.of(task), logged_in(request).actor
+        _, earlier, _ = await self.previews.seen(invited, before)
+        said = apply_preview_replies(earlier or TablePreview(), before.said, form)
         choice = TableChoice(before.file, said, (*dict.fromkeys((*before.hands, who)),))
-        file, table, problem = await seen(invited, choice)
-        job_services.choices.save(task, choice)
+        file, table, problem = await self.previews.seen(invited, choice)
+        self.job_services.choices.save(task, choice)
         needs_file = invited.brings not in (NOTHING, PROGRAM)
         is_ready = problem is None and (table is None or table.is_ready) and (file is not None or not needs_file)
-        if "begin" not in form or not is_ready or (await rehearsed(invited, file, table))[1] is not None:
+        if "begin" not in form or not is_ready or (await self.previews.rehearsed(invited, file, table))[1] is not None:
             return RedirectResponse(request.url.path + "?again" * ("hx-request" not in request.headers), 303)
         if table is not None and form.get("shown") != preview_fingerprint(table):
             return RedirectResponse(f"{request.url.path}?again=changed", 303)
-        await run_in_threadpool(begin, task, invited, file, table, who)
+        await run_in_threadpool(self._begin, task, invited, file, table, who)
         return RedirectResponse(request.url.path, 303)
 
-    def begin(task: str, invited: Invitation, file: StoredTable | None, table: TablePreview | None, who: Actor) -> None:
-        require_signing(organisation)
-        inputs = job_services.run_inputs(
-            invited.task.to_json(), invited.brings, file, table.reading if table else ReadingOptions()
-        )
-        job_services.begin(organisation.connected.ledger, task, inputs, file, who)
+    def _begin(
+        self, task: str, invited: Invitation, file: StoredTable | None, table: TablePreview | None, who: Actor
+    ) -> None:
+        require_signing(self.organisation)
+        reading = table.reading if table else ReadingOptions()
+        inputs = self.job_services.run_inputs(invited.task.to_json(), invited.brings, file, reading)
+        self.job_services.begin(self.organisation.connected.ledger, task, inputs, file, who)
         if table is not None:
-            job_services.choices.remember(table.reading)
+            self.job_services.choices.remember(table.reading)
 
-    async def end(request: Request) -> Response:
+    async def end(self, request: Request) -> Response:
         """Stop a job: permanently if the form says so, otherwise so that the user can start it again."""
         task, form = request.path_params["task"], await posted_form(request)
-        await run_in_threadpool(job_services.stop if "for_good" in form else job_services.jobs.end, task)
+        await run_in_threadpool(self.job_services.stop if "for_good" in form else self.job_services.jobs.end, task)
         return RedirectResponse(request.url.path.removesuffix("/end"), 303)
 
-    def refuse(request: Request) -> Response:
+    def refuse(self, request: Request) -> Response:
         """Record on the ledger that the organisation declines to take part."""
-        require_signing(organisation)
+        require_signing(self.organisation)
         task = request.path_params["task"]
-        organisation.decline(task)
-        UserStore(job_services.workspace).log(logged_in(request).name, f"declined to take part in {task}")
+        self.organisation.decline(task)
+        UserStore(self.job_services.workspace).log(logged_in(request).name, f"declined to take part in {task}")
         return RedirectResponse(request.url.path.removesuffix("/refuse"), 303)
-
-    page = "/tasks/{task}/part"
-    return [
-        Route(page, for_role(DATA_MANAGER, show), methods=["GET"]),
-        Route(page, for_role(DATA_MANAGER, save), methods=["POST"]),
-        Route(f"{page}/file", for_role(DATA_MANAGER, bring), methods=["POST"]),
-        Route(f"{page}/end", for_role(DATA_MANAGER, end), methods=["POST"]),
-        Route(f"{page}/refuse", for_role(DATA_MANAGER, refuse), methods=["POST"]),
-    ]
 
 
 def _approval_status(job_services: JobServices, task: str, record: Task) -> Approval | None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from functools import partial
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
@@ -72,60 +71,59 @@ class CheckPage(NonRefreshingPage):
 
 def check_routes(service: Service, pages: Pages, organisation: Organisation, workspace: Workspace) -> list[Route]:
     """Return the routes on which users validate a task's model on a local table, and publish the result."""
-    checks, files, choices = ValidationStore(workspace), TableStore(workspace), ChoiceStore(workspace)
+    handlers = _CheckHandlers(pages, _LocalValidation(service, organisation, workspace))
+    page = "/tasks/{task}/check"
+    return [
+        Route(page, for_role((DATA_MANAGER, APPROVER), handlers.page_of), methods=["GET"]),
+        Route(page, for_role(DATA_MANAGER, handlers.say), methods=["POST"]),
+        Route(f"{page}/file", for_role(DATA_MANAGER, handlers.bring), methods=["POST"]),
+        Route(f"{page}/sign", for_role(APPROVER, handlers.sign), methods=["POST"]),
+    ]
 
-    def model_of(name: str) -> tuple[Task, Model, str]:
+
+class _LocalValidation:
+    """The steps of validating a task's model on a local table: choose the table, preview it, and store the result."""
+
+    def __init__(self, service: Service, organisation: Organisation, workspace: Workspace) -> None:
+        self.service, self.organisation = service, organisation
+        self.checks, self.files = ValidationStore(workspace), TableStore(workspace)
+        self._choices = ChoiceStore(workspace)
+
+    def choice(self, name: str) -> TableChoice:
+        """Return the table and column mapping with which a task's model is validated."""
+        return self._choices.of(f"{name}/check")
+
+    def choose(self, name: str, choice: TableChoice) -> None:
+        self._choices.save(f"{name}/check", choice)
+
+    def model_of(self, name: str) -> tuple[Task, Model, str]:
         """Return a task, the model that people use, and who has checked it."""
-        with service.snapshot() as snapshot:
-            record, ledger = require_json(snapshot, Task, name), mirrored_ledger(snapshot, service.caller)
+        with self.service.snapshot() as snapshot:
+            record, ledger = require_json(snapshot, Task, name), mirrored_ledger(snapshot, self.service.caller)
             task, model = read_task(record), ledger.model(name, queries.number_to_use(snapshot, record))
             return task, model, checked_by_others(task, model.digest, ledger.validations(name))
 
-    def show(request: Request, table: TablePreview | None = None, problem: FabricFLError | None = None) -> Response:
-        name, may = request.path_params["task"], request_roles(request)
-        task, model, others = model_of(name)
-        check = checks.of(name)
-        choice = choices.of(_choice_key(name))
-        shown = CheckPage(
-            task=name,
-            here=f"/tasks/{name}/check",
-            problem=problem,
-            check=check if check is not None and check.digest == model.digest else None,
-            others=others,
-            trained=service.caller.msp_id in task.trainers,
-            is_data_manager=DATA_MANAGER in may,
-            is_approver=APPROVER in may,
-            seen=table,
-            file=files.find(choice.file) if table is not None else None,
-            look_again="again" in request.query_params,
-        )
-        return pages.show(request, shown, 200 if problem is None else 422)
-
-    def looked(name: str) -> tuple[Task, Model, StoredTable | None, TablePreview | None]:
+    def looked(self, name: str) -> tuple[Task, Model, StoredTable | None, TablePreview | None]:
         """Return task, model, chosen table and its preview. The last two are None if no table was added."""
-        task, model, _ = model_of(name)
-        choice = choices.of(_choice_key(name))
+        task, model, _ = self.model_of(name)
+        choice = self.choice(name)
         if not choice.file:
             return task, model, None, None
         try:
-            file = files.find(choice.file)
+            file = self.files.find(choice.file)
         except FileRefused:  # it was deleted meanwhile
             return task, model, None, None
         schema = schema_to_check(TrainingTask.from_spec(task))
-        return (
-            task,
-            model,
-            file,
-            run_in_subprocess(build_preview, file.path, schema, choice.said, dict(choices.earlier_mappings)),
-        )
+        table = run_in_subprocess(build_preview, file.path, schema, choice.said, dict(self._choices.earlier_mappings))
+        return task, model, file, table
 
-    def forget(name: str, file: str) -> None:
+    def forget(self, name: str, file: str) -> None:
         """Delete a table that has been used or cannot be read, and clear the choice."""
-        choices.save(_choice_key(name), TableChoice())
+        self.choose(name, TableChoice())
         if file:
-            files.delete(file)
+            self.files.delete(file)
 
-    def compare(name: str, who: str, *, sure: bool) -> None:
+    def compare(self, name: str, who: str, *, sure: bool) -> None:
         """Validate the model on the chosen table, and delete the table. Do nothing if the matching is incomplete.
 
         Args:
@@ -133,87 +131,99 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, wor
             who: Name of the user who added the table.
             sure: Whether the user has confirmed the column matching. Otherwise every column must match automatically.
         """
-        task, model, file, table = looked(name)
+        task, model, file, table = self.looked(name)
         if file is None or table is None or not table.is_ready:
             return
         if not sure and any(line.state != FITS for line in table.lines):
             return
-        blob = encode(organisation.model(task, model.j))
+        blob = encode(self.organisation.model(task, model.j))
         made, notes = run_in_subprocess(check_file, TrainingTask.from_spec(task), blob, file.path, table.reading)
-        checks.save(name, StoredValidation(model.j, model.digest, file.name, who, made, notes))
-        choices.remember(table.reading)
-        forget(name, file.id)
+        self.checks.save(name, StoredValidation(model.j, model.digest, file.name, who, made, notes))
+        self._choices.remember(table.reading)
+        self.forget(name, file.id)
 
-    async def page_of(request: Request) -> Response:
+
+@dataclass(frozen=True)
+class _CheckHandlers:
+    """The HTTP handlers of the page on which an organisation validates a model."""
+
+    pages: Pages
+    validation: _LocalValidation
+
+    def _show(self, request: Request, table: TablePreview | None, problem: FabricFLError | None = None) -> Response:
+        name, may = request.path_params["task"], request_roles(request)
+        task, model, others = self.validation.model_of(name)
+        check = self.validation.checks.of(name)
+        shown = CheckPage(
+            task=name,
+            here=f"/tasks/{name}/check",
+            problem=problem,
+            check=check if check is not None and check.digest == model.digest else None,
+            others=others,
+            trained=self.validation.service.caller.msp_id in task.trainers,
+            is_data_manager=DATA_MANAGER in may,
+            is_approver=APPROVER in may,
+            seen=table,
+            file=self.validation.files.find(self.validation.choice(name).file) if table is not None else None,
+            look_again="again" in request.query_params,
+        )
+        return self.pages.show(request, shown, 200 if problem is None else 422)
+
+    async def page_of(self, request: Request) -> Response:
         table = None
         if DATA_MANAGER in request_roles(request):
             try:
-                table = (await run_in_threadpool(looked, request.path_params["task"]))[-1]
+                table = (await run_in_threadpool(self.validation.looked, request.path_params["task"]))[-1]
             except TableError as error:
-                return await refused(request, error)
-        return await run_in_threadpool(show, request, table)
+                return await self._refused(request, error)
+        return await run_in_threadpool(self._show, request, table)
 
-    async def refused(request: Request, error: TableError) -> Response:
+    async def _refused(self, request: Request, error: TableError) -> Response:
         """Say why a table cannot be used, and delete it."""
         name = request.path_params["task"]
-        await run_in_threadpool(forget, name, choices.of(_choice_key(name)).file)
-        return await run_in_threadpool(show, request, None, error)
+        await run_in_threadpool(self.validation.forget, name, self.validation.choice(name).file)
+        return await run_in_threadpool(self._show, request, None, error)
 
-    async def bring(request: Request) -> Response:
+    async def bring(self, request: Request) -> Response:
         name, who = request.path_params["task"], logged_in(request)
-        new, old = (await posted_form(request)).get("file", ""), choices.of(_choice_key(name)).file
+        new, old = (await posted_form(request)).get("file", ""), self.validation.choice(name).file
         if new:
-            files.of(who.actor, new)
+            self.validation.files.of(who.actor, new)
         if old != new:
-            await run_in_threadpool(forget, name, old)
-        choices.save(_choice_key(name), TableChoice(new))
+            await run_in_threadpool(self.validation.forget, name, old)
+        self.validation.choose(name, TableChoice(new))
         try:
-            await run_in_threadpool(partial(compare, name, who.name, sure=False))
+            await run_in_threadpool(self.validation.compare, name, who.name, sure=False)
         except TableError as error:
-            return await refused(request, error)
+            return await self._refused(request, error)
         return RedirectResponse(f"/tasks/{name}/check", 303)
 
-    async def say(request: Request) -> Response:
+    async def say(self, request: Request) -> Response:
         """Store the user's answers about the table, and validate the model if requested and nothing is unresolved."""
         name, who, form = request.path_params["task"], logged_in(request), await posted_form(request)
-        before = choices.of(_choice_key(name))
+        before = self.validation.choice(name)
         try:
-            if (table := (await run_in_threadpool(looked, name))[-1]) is not None:
-                choices.save(
-                    _choice_key(name), TableChoice(before.file, apply_preview_replies(table, before.said, form))
-                )
+            if (table := (await run_in_threadpool(self.validation.looked, name))[-1]) is not None:
+                self.validation.choose(name, TableChoice(before.file, apply_preview_replies(table, before.said, form)))
             if "begin" in form:
-                await run_in_threadpool(partial(compare, name, who.name, sure=True))
+                await run_in_threadpool(self.validation.compare, name, who.name, sure=True)
         except TableError as error:
-            return await refused(request, error)
-        left = "?again" if choices.of(_choice_key(name)).file and "hx-request" not in request.headers else ""
+            return await self._refused(request, error)
+        left = "?again" if self.validation.choice(name).file and "hx-request" not in request.headers else ""
         return RedirectResponse(f"/tasks/{name}/check{left}", 303)
 
-    def sign(request: Request) -> Response:
+    def sign(self, request: Request) -> Response:
         name = request.path_params["task"]
-        _, model, _ = model_of(name)
-        check = checks.of(name)
+        _, model, _ = self.validation.model_of(name)
+        check = self.validation.checks.of(name)
         if check is None or check.digest != model.digest:
             raise FabricFLError(
                 "your organisation has not checked this model yet",
                 code="FL-CHECK-NONE",
                 remedy="Drop a table on its page first.",
             )
-        require_signing(organisation)
-        connected = organisation.connected
+        require_signing(self.validation.organisation)
+        connected = self.validation.organisation.connected
         sign_check(connected.ledger, connected.msp_id, model, check.made)
-        checks.save(name, replace(check, signed=True))
+        self.validation.checks.save(name, replace(check, signed=True))
         return RedirectResponse(f"/tasks/{name}/check", 303)
-
-    page = "/tasks/{task}/check"
-    return [
-        Route(page, for_role((DATA_MANAGER, APPROVER), page_of), methods=["GET"]),
-        Route(page, for_role(DATA_MANAGER, say), methods=["POST"]),
-        Route(f"{page}/file", for_role(DATA_MANAGER, bring), methods=["POST"]),
-        Route(f"{page}/sign", for_role(APPROVER, sign), methods=["POST"]),
-    ]
-
-
-def _choice_key(task: str) -> str:
-    """Return the `ChoiceStore` key for the table and column mapping with which a task's model is validated locally."""
-    return f"{task}/check"

@@ -15,6 +15,7 @@ import numpy.typing as npt
 from fabric_fl.aggregation import pipeline
 from fabric_fl.aggregation.errors import AggregationError, NotFiniteError
 from fabric_fl.aggregation.pipeline import Step
+from fabric_fl.aggregation.sizes import USUAL_BOUND
 from fabric_fl.aggregation.tensors import Array, Tensors
 
 Int32 = npt.NDArray[np.int32]
@@ -22,8 +23,6 @@ Int64 = npt.NDArray[np.int64]
 Float64 = npt.NDArray[np.float64]
 
 MAX_BOUND = (1 << 31) - 1
-USUAL_F, USUAL_BOUND = 24, 1 << 30
-"""The default `quantisation` of a task."""
 BLOCK = 1 << 17
 """Block length in elements, small enough to stay mostly in a core's cache from one step to the next.
 
@@ -52,11 +51,11 @@ def quantise(delta: Tensors, f: int, bound: int) -> Tensors:
     """
     if not 0 <= f <= 52 or not 1 <= bound <= MAX_BOUND:
         raise ValueError(f"f is 0 to 52 and the bound 1 to {MAX_BOUND}, not {f} and {bound}")
-    return fixed_point(delta, bound * 2.0**-f, 2.0**f)  # the limit is exact: a power of two only shifts
+    return delta.layout.split(fixed_point(delta, bound * 2.0**-f, 2.0**f))  # A power of two keeps the limit exact.
 
 
-def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, finish: Finish | None = None) -> Tensors:
-    """Quantise an update to int32: clip each value to ±limit, multiply it by `scale`, and round halves to even.
+def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, finish: Finish | None = None) -> Int32:
+    """Return an update as a flat int32 array: clipped to ±limit, multiplied by `scale`, and rounded, halves to even.
 
     Args:
         delta: The update.
@@ -88,7 +87,7 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
     if any(clipped):
         advice = advice_for(max(float(np.abs(array).max(initial=0)) for array in delta.arrays()))
         _log.warning("%d of %d values of the update were clipped to ±%g. %s", sum(clipped), delta.size, limit, advice)
-    return delta.layout.split(q)
+    return q
 
 
 def advice_for(largest: float, smallest: float | None = None) -> str:

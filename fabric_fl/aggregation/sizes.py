@@ -1,9 +1,12 @@
-"""Estimate the bytes of a task's updates and rounds from the size of its model's file, before any of them exists.
+"""The sizes of a task's updates before any exists: the usual range of their values, and estimates of their bytes.
 
 Commands about the ledger import this module and do without numpy, so whatever loads that is imported on use.
 """
 
 from __future__ import annotations
+
+USUAL_F, USUAL_BOUND = 24, 1 << 30
+"""The default `quantisation`: changes of up to 64, about as precise as float32."""
 
 
 def update_bytes(model_size: int, bits: int | None) -> int:

@@ -8,6 +8,8 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
+SLOWEST_BYTES_PER_S = 100_000
+"""The slowest acceptable transfer rate. A slower store would delay the round for all organisations."""
 _LONG_S = 10.0
 """Seconds after which a transfer is reported."""
 _REPEAT_S = 60.0
@@ -35,11 +37,6 @@ class Progress:
     advanced_at: float
     started_at: float
     resumed_from: int = 0
-
-    @property
-    def silent_s(self) -> float:
-        """The seconds since bytes were last transferred."""
-        return time.monotonic() - self.advanced_at
 
     def __str__(self) -> str:
         amount = f"{self.done / 1e6:,.1f} of {self.size / 1e6:,.1f} MB"

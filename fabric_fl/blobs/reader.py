@@ -15,7 +15,6 @@ from fabric_fl.blobs.errors import (
     BlobUnreachableError,
     StoreDriverError,
 )
-from fabric_fl.blobs.progress import Progress
 from fabric_fl.blobs.store import BlobStore
 
 _READ_ERRORS = (BlobMissingError, BlobCorruptError, BlobUnreachableError)
@@ -83,10 +82,6 @@ class BlobReader:
         """Return whether another organisation's store is configured, and is not a directory on this machine."""
         store = self._others.get(source)
         return store is not None and not store.is_directory
-
-    def progress(self, digest: str) -> Progress | None:
-        """Return how far another thread's `fetch` of a blob has come; None if no download of it is running."""
-        return next((download for download in self._own.downloads() if download.digest == digest), None)
 
     def unknown(self, organisations: Iterable[str]) -> tuple[str, ...]:
         """Return the MSP IDs, among those given, of other organisations whose blob store is not configured."""

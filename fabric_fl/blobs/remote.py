@@ -32,14 +32,12 @@ from fabric_fl.blobs.errors import (
     StoreWaitError,
 )
 from fabric_fl.blobs.local import CHUNK, file_chunks
-from fabric_fl.blobs.progress import Meter, Progress
+from fabric_fl.blobs.progress import SLOWEST_BYTES_PER_S, Meter, Progress
 from fabric_fl.blobs.upload_queue import Priority, Steps, UploadQueue
 from hlf.osutil import http_client
 
 TIMEOUT_S = 10.0
 """Timeout in seconds for a metadata request, and for the next bytes of a download."""
-_MIN_BYTES_PER_S = 100_000
-"""The slowest acceptable transfer rate. A slower store would delay the round for all organisations."""
 _BACKOFF_S = 15.0
 """Seconds for which no requests are sent to a store after a timeout."""
 _ACCESS_DENIED_STATUSES = (401, 403, 407)
@@ -461,4 +459,4 @@ def _failure_reason(error: BaseException) -> str:
 
 def transfer_timeout(size: int) -> float:
     """Return the timeout in seconds for transferring `size` bytes."""
-    return 2 * TIMEOUT_S + size / _MIN_BYTES_PER_S
+    return 2 * TIMEOUT_S + size / SLOWEST_BYTES_PER_S

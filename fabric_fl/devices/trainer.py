@@ -18,6 +18,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
+from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F
 from fabric_fl.data import ReadingOptions
 from fabric_fl.devices.collector import RoundCollector
 from fabric_fl.devices.columns import columns_of
@@ -30,9 +31,6 @@ from fabric_fl.learning.trainer import TrainingTask, TrainResult
 from fl_chaincode.canonical import H
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.polling import poll_until
-
-F, BOUND = 24, 1 << 30
-"""Fraction bits and bound of the devices' quantised updates: changes up to 64, about as precise as float32."""
 
 _POLL_S = 0.1
 _MAX_WEIGHT_FACTOR = 3  # times the median device's examples, so that no device dominates
@@ -201,19 +199,19 @@ class DeviceTrainer:
         if terms.exists():
             most = json.loads(terms.read_text(encoding="utf-8"))["most"]
         else:
-            room = (1 << 63) // BOUND // self._collector.capacity  # so that no sum overflows
+            room = (1 << 63) // USUAL_BOUND // self._collector.capacity  # so that no sum overflows
             most = min(_weight_cap(self._collector.register.ready()), room)
             terms.parent.mkdir(mode=0o700, exist_ok=True)
             write_atomically(terms, json.dumps({"most": most}), mode=PRIVATE, durable=True)
         work = self._work_for(task, model)
         self._collector.open(
-            Round(self._path.name, task.id, work, blob, digest(blob), model.tensors.size, F, BOUND, most)
+            Round(self._path.name, task.id, work, blob, digest(blob), model.tensors.size, USUAL_F, USUAL_BOUND, most)
         )
 
     def _save_mean(self, ended: Round) -> None:
         """Save the mean of the devices' updates in a finished round to a file, and keep only the two newest means."""
         mean = ended.sums.mean()
-        mean *= 2.0**-F
+        mean *= 2.0**-USUAL_F
         content = np.concatenate([[sum(ended.shares.values())], mean]).astype("<f8", copy=False)
         terms = json.dumps({"most": ended.weight_cap, "shares": ended.shares})
         write_atomically(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)

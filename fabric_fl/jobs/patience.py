@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Collection
 
 from fabric_fl.blobs import BlobStore
+from fabric_fl.blobs.progress import SLOWEST_BYTES_PER_S
 from fabric_fl.jobs import signs_of_life
 from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.jobs.signs_of_life import Lookout
@@ -23,13 +24,11 @@ SILENCE_S = 180.0
 """Seconds without a sign of life after which an organisation counts as switched off."""
 _SILENCE_AGAIN_S = 60.0
 """The same for one that has already been waited for in vain. If it is back, it acts or shows a sign by then."""
-_SLOWEST_BYTES_PER_S = 100_000
-"""The slowest line for which a round waits."""
 
 
 def transfer_allowance_s(task: Task) -> float:
     """Return the seconds that a round's files take on the slowest line: the updates, the model and its state."""
-    return (task.k + 3) * task.model.size / _SLOWEST_BYTES_PER_S
+    return (task.k + 3) * task.model.size / SLOWEST_BYTES_PER_S
 
 
 def longest_wait_s(task: Task) -> float:

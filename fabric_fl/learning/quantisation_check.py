@@ -10,7 +10,8 @@ import numpy as np
 
 from fabric_fl._waivers import CLIPPED_UPDATE
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.aggregation.quantisation import USUAL_BOUND, USUAL_F, advice_for
+from fabric_fl.aggregation.quantisation import advice_for
+from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, TrainerError
 from fl_chaincode.records import Task

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.aggregation.millionths import ERROR_METRICS
-from fabric_fl.aggregation.sizes import round_bytes
+from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F, round_bytes
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
 from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
@@ -164,7 +164,7 @@ FIELDS: Mapping[str, TaskField] = {
         "your own Keras or PyTorch model, every other kind, and tasks with `policy` or `privacy`",
     ),
     "quantisation": TaskField(
-        "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": 24, "bound": 1 << 30}
+        "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": USUAL_F, "bound": USUAL_BOUND}
     ),
     "bits": TaskField(
         "the bits that an update has for each weight: 8 without `masking` or 16 with it, to save traffic and disk",

@@ -272,14 +272,6 @@ class Approvals:
             request.task, is_needed=True, is_covered=lambda each: each.covers(request.basis, request.export)
         )
 
-    def approval_for(self, task: str, basis: ApprovalDigests) -> Decision | None:
-        """Return the approval in force that covers exactly this plan, these parsing options and this table, or None.
-
-        `basis` has the digests of those three things.
-        """
-        consent = self.consent(task, is_needed=True, is_covered=lambda each: each.covers(basis))
-        return consent.decision if consent.allows else None
-
     def current_approval(self, task: str) -> Decision | None:
         """Return the approvers' latest decision about a task if it is an approval, otherwise None."""
         consent = self.consent(task, is_needed=True, is_covered=lambda _: True)

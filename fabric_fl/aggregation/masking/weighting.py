@@ -13,7 +13,7 @@ from fabric_fl.aggregation import pipeline, quantisation
 from fabric_fl.aggregation.codec import MaskedBlob, UpdateHeader
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.sums import scale_shift
-from fabric_fl.aggregation.quantisation import Finish
+from fabric_fl.aggregation.quantisation import Finish, Int32
 from fabric_fl.aggregation.robust import NormBound, clip_norm
 from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.tensors import Tensors
@@ -50,7 +50,7 @@ class UpdateWeighting:
         Raises:
             NotFiniteError: A value is NaN or infinite.
         """
-        x = self._weight_and_quantise(delta)
+        x = delta.layout.split(self._weight_and_quantise(delta))
         selection = robust_rule(self.rule).selection
         return self._clip_norm(x, selection) if isinstance(selection, NormBound) else x
 
@@ -62,16 +62,15 @@ class UpdateWeighting:
         """
         selection = robust_rule(self.rule).selection
         if not isinstance(selection, NormBound):
-            return self._weight_and_quantise(delta, mask.apply_to_blocks)
+            return delta.layout.split(self._weight_and_quantise(delta, mask.apply_to_blocks))
         # Norm clipping needs all of x before masking. Both change x's one flat array in place, which saves a copy.
-        flat: list[quantisation.Int32] = []
-        x = self._clip_norm(self._weight_and_quantise(delta, lambda values, _: flat.append(values)), selection)
-        for values in flat[:1]:
-            mask.apply(values)
+        flat = self._weight_and_quantise(delta)
+        x = self._clip_norm(delta.layout.split(flat), selection)
+        mask.apply(flat)
         return x
 
-    def _weight_and_quantise(self, delta: Tensors, finish: Finish | None = None) -> Tensors:
-        """Return an update clipped, multiplied by this member's number of examples, and quantised to int32."""
+    def _weight_and_quantise(self, delta: Tensors, finish: Finish | None = None) -> Int32:
+        """Return an update clipped, multiplied by this member's number of examples, and quantised, as a flat array."""
         scale = self.num_examples * 2.0 ** (self.f - self.shift)
         return quantisation.fixed_point(delta, self.bound * 2.0**-self.f, scale, pipeline.cores(), finish)
 

@@ -31,8 +31,6 @@ from hlf.protoutil import block_data_hash
 
 SCHEMA = 1
 _SCHEMA_WITH_GUESTS = 2  # Earlier releases then say that a newer one made the file, and not that it was changed.
-MAX_REQUEST_BYTES = 64 * 1024
-"""Maximum size of a request file, in bytes."""
 MAX_ATTACHMENT = 4096
 """Maximum length of a request on the ledger, in characters."""
 _WORDS, _BITS = 6, 11

@@ -72,19 +72,20 @@ def failing_after(store, count, monkeypatch):
 # ---------------------------------------------------------------- progress
 
 
-def test_a_reader_reports_the_bytes_of_a_download_while_it_runs(tmp_path, monkeypatch):
+def test_a_store_reports_the_bytes_of_a_download_while_it_runs(tmp_path, monkeypatch):
     data, other = b"abcdefg", BlobStore(tmp_path / "other")
     digest, seen = hashlib.sha256(data).hexdigest(), []
-    reader = BlobReader(BlobStore(tmp_path / "own"), {"Org2MSP": other})
+    own = BlobStore(tmp_path / "own")
 
     def chunks(*_):
         for chunk in (b"abc", b"defg"):
             yield chunk
-            seen.append(reader.progress(digest).done)
+            seen.extend((download.digest, download.done) for download in own.downloads())
 
     monkeypatch.setattr(other._place, "chunks", chunks)
-    reader.fetch(digest, 7, ["Org2MSP"])
-    assert (seen, reader.progress(digest)) == ([3, 7], None)
+    BlobReader(own, {"Org2MSP": other}).fetch(digest, 7, ["Org2MSP"])
+    assert seen == [(digest, 3), (digest, 7)]
+    assert not own.downloads()
 
 
 @pytest.mark.parametrize(

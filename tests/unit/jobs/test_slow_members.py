@@ -26,7 +26,7 @@ KINDS = {"plain": {}, "sealed": {"sending": "sealed"}, "masked": {"masking": {"g
 @pytest.mark.parametrize(("kind", "method"), [("plain", "PUT"), ("masked", "PUT"), ("sealed", "GET")])
 def test_a_transfer_that_outlasts_the_deadline_costs_no_update(tmp_path, worker, monkeypatch, kind, method):
     s3.prepare(monkeypatch)
-    monkeypatch.setattr(patience, "_SLOWEST_BYTES_PER_S", 1)  # for which this tiny model is large
+    monkeypatch.setattr(patience, "SLOWEST_BYTES_PER_S", 1)  # for which this tiny model is large
     seconds, delayed = patience_s(1) + 2, []
     with s3.serving(s3.application(), "bucket") as server:
         consortium = Consortium(tmp_path, worker=worker)

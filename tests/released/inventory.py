@@ -184,9 +184,7 @@ def inventory(root: Path) -> dict[str, dict]:
     return {"python": python(root), "commands": commands(), "contract": contract()}
 
 
-if __name__ == "__main__" and sys.argv[1:] == ["--modules"]:
-    print(*sorted(modules()), sep="\n")
-elif __name__ == "__main__":
+if __name__ == "__main__":
     released = inventory(Path(sys.argv[1]) if len(sys.argv) > 1 else Path(__file__).parents[2])
     parts = (
         f'"{part}": {{\n'

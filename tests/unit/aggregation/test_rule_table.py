@@ -1,6 +1,8 @@
-"""The checks that every aggregation rule must pass. For a new rule, run this file with `-k NAME`."""
+"""The checks that every aggregation rule must pass."""
 
+import inspect
 from dataclasses import fields, replace
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -44,6 +46,11 @@ def weights(file):
 
 def test_the_table_has_the_rules_of_the_contract():
     assert sorted(NAMED_RULES) == sorted(ROBUST)
+
+
+@pytest.mark.text
+def test_the_guide_for_contributors_shows_a_rule_as_it_is():
+    assert inspect.getsource(NAMED_RULES["trimmed-mean"]) in (Path(__file__).parents[3] / "CONTRIBUTING.md").read_text()
 
 
 @every_rule

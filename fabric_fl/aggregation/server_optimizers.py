@@ -26,12 +26,13 @@ from types import MappingProxyType
 from typing import Any, ClassVar, Protocol
 
 import numpy as np
+import numpy.typing as npt
 
 from fabric_fl.aggregation.codec import state_header
 from fabric_fl.aggregation.errors import AggregationError
-from fabric_fl.aggregation.quantisation import Float64
 from fabric_fl.aggregation.tensors import Layout
 
+Float64 = npt.NDArray[np.float64]
 State = Mapping[str, Float64]
 """One block of the optimiser's state, by slot. The slot `w` holds the weights."""
 

@@ -57,6 +57,7 @@ nav:
       - How a round works: rounds.md
       - Train:
           - own-code.md
+          - own-library.md
           - TensorFlow Federated: tff.md
           - models.md
           - large-models.md

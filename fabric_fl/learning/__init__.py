@@ -20,10 +20,12 @@ from fabric_fl.learning.errors import (
 if TYPE_CHECKING:
     from fabric_fl.learning.import_allowlist import allowing
     from fabric_fl.learning.keras.trainer import KerasTrainer
+    from fabric_fl.learning.library import ModelLibrary
     from fabric_fl.learning.models.description import ModelDescription
     from fabric_fl.learning.models.model_file import SavedModel
     from fabric_fl.learning.no_data import NoData
     from fabric_fl.learning.numpy_trainer import NumpyTrainer, describe_mlp
+    from fabric_fl.learning.own_code.array_weights import ArrayLibrary
     from fabric_fl.learning.tff.model import build_keras_model, describe_keras_model
     from fabric_fl.learning.tff.trainer import TFFTrainer
     from fabric_fl.learning.torch.model import describe_torch_model
@@ -41,6 +43,7 @@ if TYPE_CHECKING:
     from fabric_fl.tabular.offline_rl.policy import decide, play
 
 __all__ = [
+    "ArrayLibrary",
     "CountingTrainer",
     "DataError",
     "GradientTrainer",
@@ -50,6 +53,7 @@ __all__ = [
     "LogTrainer",
     "ModelDescription",
     "ModelError",
+    "ModelLibrary",
     "NoData",
     "NumpyTrainer",
     "SavedModel",
@@ -74,11 +78,13 @@ __all__ = [
 __getattr__ = loader(
     __name__,
     {
+        "ArrayLibrary": "own_code.array_weights",
         "CountingTrainer": "trainer",
         "GradientTrainer": "trainer",
         "KerasTrainer": "keras.trainer",
         "LogTrainer": ".tabular.offline_rl.fitted_q",
         "ModelDescription": "models.description",
+        "ModelLibrary": "library",
         "NoData": "no_data",
         "NumpyTrainer": "numpy_trainer",
         "SavedModel": "models.model_file",

@@ -15,7 +15,7 @@ from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.optimizers import DEFAULTS
 from fabric_fl.learning.tff.model import LOSS_CLASSES, LOSSES, make_optimizer
 from fabric_fl.learning.tff.runtime import tensorflow
-from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.learning.tff.unwrap import is_tensor
 
 _KERAS = ("keras", "tf_keras")
 _SHORT_NAMES = {"mse": "mean_squared_error", "mae": "mean_absolute_error"}
@@ -170,7 +170,7 @@ def _supported_setting_names(name: str) -> tuple[str, ...]:
 
 def _constant_setting(value: Any) -> float:
     """Return an optimizer's setting as a float; raise ModelError if it is a schedule instead of a number."""
-    if isinstance(value, Real) or (is_from(value, "tensorflow") and not callable(value)):
+    if isinstance(value, Real) or is_tensor(value):
         return float(value)
     raise ModelError(
         "a task has one learning rate for all steps, and cannot express a schedule",

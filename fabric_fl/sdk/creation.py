@@ -12,9 +12,9 @@ from typing import Any
 from fabric_fl._waivers import Accept
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import ModelDescription
+from fabric_fl.learning.library import described_library_of
 from fabric_fl.learning.own_code_hint import offering_own_code
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import checked_draft, create_task
@@ -67,7 +67,7 @@ class Creator:
             created: Task | None = existing
         else:
             created = self._create(draft)
-        if is_from(model, "torch"):
+        if (library := described_library_of(model)) and library.is_model_kept:
             self.modules[task] = deepcopy(model)
         elif isinstance(model, Mapping) and model.get("from") in self.modules:
             self.modules[task] = self.modules[model["from"]]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Mapping
-from copy import deepcopy
 from dataclasses import replace
 from difflib import get_close_matches
 from functools import partial
@@ -16,10 +15,10 @@ import numpy as np
 
 from fabric_fl.learning import ModelDescription, ModelError
 from fabric_fl.learning.framework_names import loss_name, metric_names, optimizer_fields
+from fabric_fl.learning.library import DescribedLibrary, described_library_of
 from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
-from fabric_fl.learning.tff.model import describe_keras_model
-from fabric_fl.learning.tff.unwrap import Unwrapped, is_from, require_no_process, unwrapped
+from fabric_fl.learning.tff.unwrap import Unwrapped, require_no_process, unwrapped
 from fabric_fl.tasks.taskfields import ARGUMENTS, FIELDS, LEDGER_NAMES, PARTS, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import OPTIONAL_FEATURES, TaskDraft, TaskFileError, read_task
 from fabric_fl.tasks.warm_start import Fetch
@@ -68,16 +67,20 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     if model is None or isinstance(model, Mapping):
         fields["model"] = model if "loss" not in fields else {**(model or {}), "loss": loss_name(fields.pop("loss"))}
     else:
-        brought = _with_compiled_loss_and_metrics(unwrapped(model))
+        brought = unwrapped(model)
+        library = described_library_of(brought.model)
+        if library is not None and brought.loss is None:
+            brought = Unwrapped(brought.model, *library.compiled(brought.model))
         loss = fields.get("loss", brought.loss)
-        described = _describe_model(brought, fields)
+        described = _describe_model(library, brought, fields)
         notes = _collect_metric_names(brought, described, fields)
         if getattr(brought.model, "optimizer", None) is not None and "client_optimizer" not in fields:
             training = fields.get("training", {})
             if "optimizer" not in training:
                 optimizer = brought.model.optimizer
                 fields["training"] = optimizer_fields(optimizer) | training
-        compare = partial(_require_same_training, brought.model, loss, optimizer, described)
+        if library is not None:
+            compare = partial(library.require_same_training, brought.model, loss, optimizer, described)
     _convert_optimizers(fields)
     continues = isinstance(model, Mapping) and "from" in model
     if "masking" not in fields and (not continues or "masking" in turned_off):
@@ -111,24 +114,14 @@ def _require_known_argument(name: str) -> None:
         raise _argument_error(f"there is no field {name}" + (f"; did you mean {similar[0]}?" if similar else ""))
 
 
-def _with_compiled_loss_and_metrics(brought: Unwrapped) -> Unwrapped:
-    """Return a Keras model with the loss and metrics that `compile` gave it."""
-    model = brought.model
-    if brought.loss is not None or not is_from(model, "keras", "tf_keras"):
-        return brought
-    compiled = vars(model).get("_compile_metrics") or vars(model).get("compiled_metrics")  # Keras 3, Keras 2
-    metrics = getattr(compiled, "_user_metrics", None) or ()
-    return Unwrapped(model, getattr(model, "loss", None), tuple(metrics) if isinstance(metrics, list) else ())
-
-
-def _describe_model(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
+def _describe_model(library: DescribedLibrary | None, brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
     """Convert a Keras or PyTorch model to a `ModelDescription`, and pop the arguments used for it from `fields`."""
     model, loss = brought.model, fields.pop("loss", brought.loss)
     if isinstance(model, ModelDescription):
         if loss is not None and loss_name(loss) != model.loss:
             raise _argument_error(f"the model is described with the loss {model.loss}, not {loss_name(loss)}")
         return model
-    if not is_from(model, "keras", "tf_keras", "torch"):
+    if library is None:
         raise ModelError(
             f"a {type(model).__name__} cannot be the model of a task",
             code="FL-MODEL-KIND",
@@ -137,48 +130,9 @@ def _describe_model(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescript
         )
     if loss is None:
         raise _incomplete_model_error('the loss is missing; add for example loss="sparse_categorical_crossentropy"')
-    if is_from(model, "keras", "tf_keras"):
-        return describe_keras_model(model, loss_name(loss))
-    from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
-
-    if "input" not in fields:
-        raise _incomplete_model_error(
-            "a PyTorch module needs the shape of one example; add for example input=(3, 32, 32)"
-        )
-    given = fields.pop("input")
-    shape, below = (given["shape"], given.get("below")) if isinstance(given, Mapping) else (given, None)
-    trained = () if "lora" in fields else trained_patterns(model)
-    return describe_torch_model(
-        deepcopy(model),  # Describing freezes layers and adds adapters.
-        loss_name(loss),
-        tuple(np.atleast_1d(shape).tolist()),
-        below=below,
-        trained=tuple(np.atleast_1d(fields.pop("trained", trained)).tolist()),
-        lora=fields.pop("lora", None),
-        classes=tuple(fields.pop("classes", ())),
-    )
-
-
-def _require_same_training(
-    model: Any, loss: Any, optimizer: Any, described: ModelDescription, spec: Mapping[str, Any]
-) -> None:
-    """Raise an error if fabric-fl would not train the user's Keras or PyTorch model as the original objects do.
-
-    It compares a training step of `model`, `loss` and `optimizer` with a step of `described`, the task's version of
-    them.
-    """
-    settings = {} if optimizer is None else optimizer_fields(optimizer)
-    if is_from(model, "torch"):
-        from fabric_fl.learning.torch import step_check as torch_steps
-
-        torch_steps.require_same_training(model, loss, optimizer, described, settings)
-    elif is_from(model, "keras", "tf_keras"):
-        from fabric_fl.learning.keras import step_check as keras_steps
-
-        # Training with noise ignores constraints, and any other server step than the mean would break them.
-        means = [{"step": "fedavg", "learning_rate": rate} for rate in ("1", "1.0")]
-        limits = "privacy" not in spec and spec["server"] in means
-        keras_steps.require_same_training(model, loss, optimizer, described, settings, limits=limits)
+    if missing := [sentence for name, sentence in library.required.items() if name not in fields]:
+        raise _incomplete_model_error(missing[0])
+    return library.describe(model, loss_name(loss), fields)
 
 
 def _collect_metric_names(brought: Unwrapped, described: ModelDescription, fields: dict[str, Any]) -> list[str]:

@@ -2,6 +2,7 @@
 
 import copy
 import runpy
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -18,7 +19,9 @@ from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
+from fabric_fl.learning.torch.library import PyTorch
 from fabric_fl.learning.torch.model import describe_torch_model
+from fabric_fl.testing import check_library
 
 X = torch.randn(48, 4, generator=torch.Generator().manual_seed(0))
 Y = (X[:, 0] > 0).long()
@@ -41,6 +44,19 @@ def fit(net, job, steps=1):
         optimizer.zero_grad()
         (nn.functional.cross_entropy(net(job.data[0]), job.data[1]) + job.penalty()).backward()
         optimizer.step()
+
+
+def test_pytorch_passes_the_check_for_libraries():
+    def fit_batches(net, job):
+        for batch in job.data:
+            fit(net, SimpleNamespace(data=batch, penalty=job.penalty))
+
+    def evaluate(net, loader):
+        return nn.functional.cross_entropy(net(X[loader.dataset.indices]), Y[loader.dataset.indices]).item()
+
+    result = check_library(PyTorch, network, DataLoader(TensorDataset(X, Y), 48), fit=fit_batches, evaluate=evaluate)
+
+    assert (result.number, type(result.model)) == (2, nn.Sequential)
 
 
 def test_only_trainable_weights_and_statistics_are_sent_and_frozen_weights_stay(tmp_path):

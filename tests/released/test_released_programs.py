@@ -3,6 +3,7 @@
 import importlib
 import importlib.metadata
 import json
+from pathlib import Path
 
 import inventory
 import pytest
@@ -89,6 +90,15 @@ def test_every_released_name_can_be_used_as_before(released):
     assert len(released["python"]) > 300
     assert missing == []
     assert changed == []
+
+
+@pytest.mark.tff
+@pytest.mark.filterwarnings("ignore")  # TensorFlow's own, while it is imported
+def test_the_next_inventory_has_what_authors_of_libraries_use():
+    names = {("fabric_fl.learning", "ArrayLibrary"), ("fabric_fl.testing", "check_library")}
+
+    assert names <= set(inventory.documented(Path(__file__).parents[2]))
+    assert {*names, ("fabric_fl.learning", "ModelLibrary")} <= set(inventory.listed())
 
 
 def test_released_names_outside_the_inventory_still_work():

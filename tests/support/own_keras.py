@@ -6,7 +6,9 @@ from own_tasks import OwnTask
 
 import fabric_fl as fl
 from fabric_fl.learning import ModelError, TrainerError
+from fabric_fl.learning.keras.library import Keras
 from fabric_fl.learning.own_code.models import copy_of
+from fabric_fl.testing import check_library
 
 X = np.random.default_rng(0).normal(3, 2, (32, 4)).astype("f4")
 DATA = (X, X[:, :1])
@@ -30,6 +32,14 @@ def fit(model, job):
 
 
 class OwnKerasChecks:
+    def test_keras_passes_the_check_for_libraries(self, keras):
+        def evaluate(model, data):
+            return model.test_on_batch(*data, return_dict=True)
+
+        result = check_library(Keras, lambda: pretrained(keras), DATA, fit=fit, evaluate=evaluate)
+
+        assert (result.number, type(result.model)) == (2, keras.Sequential)
+
     def test_trained_weights_and_statistics_are_sent_and_frozen_ones_compared(self, keras, tmp_path):
         task = OwnTask(tmp_path, pretrained(keras))
         first, again = (task.update(DATA, model=lambda: pretrained(keras), fit=fit).delta for _ in range(2))

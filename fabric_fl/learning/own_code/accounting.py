@@ -11,7 +11,7 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError, TrainerError
-from fabric_fl.learning.own_code.arrays import as_array
+from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.roles import Part, Role, first_places
 
 logger = logging.getLogger(__name__)

@@ -16,9 +16,9 @@ from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
 from fabric_fl.aggregation.millionths import ERROR_METRICS
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, ModelError, TrainerError, TrainingError
+from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.accounting import Account
 from fabric_fl.learning.own_code.architecture import Architecture
-from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.idle_fit import IdleFitCheck
 from fabric_fl.learning.own_code.local_arrays import LocalArrays
 from fabric_fl.learning.own_code.local_metrics import numbers_in

@@ -13,9 +13,9 @@ import numpy as np
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError, OptionError, TrainerError
+from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.own_code.accounting import unlike_error, watch_array
-from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.base import OwnCodeTrainer
 from fabric_fl.learning.own_code.local_metrics import numbers_in
 from fabric_fl.learning.own_code.models import values_of

@@ -15,9 +15,9 @@ import numpy.typing as npt
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.own_code.arrays import as_array
-from fabric_fl.learning.tff.unwrap import is_from
-from fabric_fl.learning.torch.sampling import is_plain, loader_like, sampled_examples
+from fabric_fl.learning.library import ModelLibrary, libraries_for
+from fabric_fl.learning.nested_arrays.convert import as_array
+from fabric_fl.learning.nested_arrays.library import NestedArrays
 
 Indices = npt.NDArray[np.intp]
 
@@ -40,8 +40,8 @@ def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:
     Raises:
         DataError: The data cannot be split, or nothing is left to train on.
     """
-    count = None if is_from(data, "keras", "tf_keras") or hasattr(data, "element_spec") else count_examples(data)
-    if not count or (_is_torch_data_loader(data) and not is_plain(data)):
+    can_split = _library_of_data(data).can_split(data) and not hasattr(data, "element_spec")
+    if not (count := count_examples(data) if can_split else None):
         raise _cannot_split_error(data)
     columns = list(_columns(data, count))
     positions = np.arange(count)
@@ -75,15 +75,8 @@ def _candidate_counts(data: Any) -> list[int]:
         return [*inner, len(data)] if len(data) <= _MAX_COLUMN_ARRAYS else [len(data), *inner]
     if hasattr(data, "element_spec"):
         return _count_tf_dataset(data)
-    if _is_torch_data_loader(data):
-        is_stream = isinstance(data.dataset, sys.modules["torch"].utils.data.IterableDataset)
-        return _candidate_counts(data.dataset) if is_stream else [len(sampled_examples(data).dataset)]
-    if is_from(data, "keras", "tf_keras") and hasattr(data, "on_epoch_end"):  # A Sequence holds batches.
-        sizes = [count_examples(data[number]) for number in range(len(data))]
-        return [] if None in sizes else [sum(size or 0 for size in sizes)]
-    if isinstance(shape := getattr(data, "shape", None), tuple) or is_from(shape, "tensorflow"):
-        return [int(length) for length in tuple(shape or ())[:1]]
-    return [len(data)] if hasattr(data, "__len__") else []
+    count = _library_of_data(data).count(data)
+    return [] if count is None else [count]
 
 
 def _shared_example_counts(group: Any) -> list[int]:
@@ -160,29 +153,9 @@ def _select_examples(data: Any, count: int, rows: Indices, *, is_held_out: bool)
             )
         parts = [_select_examples(part, count, rows, is_held_out=is_held_out) for part in data]
         return kind(*parts) if hasattr(data, "_fields") else kind(parts)
-    if _is_torch_data_loader(data):
-        return loader_like(
-            data, _select_examples(data.dataset, count, rows, is_held_out=is_held_out), trains=not is_held_out
-        )
-    return _rows_of(data, rows)
-
-
-def _rows_of(column: Any, rows: Indices) -> Any:
-    """Return the given rows of a list, array, tensor, data frame or data set; raise DataError for other types."""
-    if isinstance(column, list):
-        return [column[row] for row in rows]
-    if hasattr(column, "iloc"):
-        return column.iloc[rows]
-    if is_from(column, "datasets"):  # of Hugging Face
-        return column.select(rows)
-    if is_from(column, "tensorflow") and hasattr(column, "shape"):
-        return sys.modules["tensorflow"].gather(column, rows)
-    if hasattr(column, "shape") and hasattr(column, "__getitem__"):
-        return column[rows]
-    torch_data = sys.modules.get("torch.utils.data")
-    if torch_data and isinstance(column, torch_data.Dataset) and not isinstance(column, torch_data.IterableDataset):
-        return torch_data.Subset(column, rows.tolist())
-    raise _cannot_split_error(column)
+    if (selected := _library_of_data(data).select(data, rows, is_held_out)) is None:
+        raise _cannot_split_error(data)
+    return selected
 
 
 def _holds_columns(data: Any, count: int) -> bool:
@@ -203,9 +176,9 @@ def _is_scalar(data: Any) -> bool:
     return data is None or isinstance(data, str | bytes | Number | os.PathLike)
 
 
-def _is_torch_data_loader(data: Any) -> bool:
-    """Return whether `data` is a PyTorch `DataLoader`, without importing PyTorch."""
-    return is_from(data, "torch") and hasattr(data, "batch_sampler")
+def _library_of_data(data: Any) -> ModelLibrary:
+    """Return the library that counts and selects the examples of a container. It need not be the model's."""
+    return next((library for library in libraries_for(data) if library.is_data(data)), NestedArrays())
 
 
 def _cannot_split_error(data: Any) -> DataError:

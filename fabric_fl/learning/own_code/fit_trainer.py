@@ -14,13 +14,20 @@ from fabric_fl.aggregation import Layout, ModelBlob
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError
+from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.accounting import short_checksum, unlike_error
-from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.base import OwnCodeTrainer
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_unread_share
 from fabric_fl.learning.own_code.local_metrics import numbers_in
-from fabric_fl.learning.own_code.models import SharedModel, copy_of, is_builder, values_of, weights_in
+from fabric_fl.learning.own_code.models import (
+    SharedModel,
+    copy_of,
+    is_builder,
+    values_of,
+    weights_in,
+    with_first_weights,
+)
 from fabric_fl.learning.own_code.roles import Part
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.own_code.weights import Fit, Weights
@@ -132,6 +139,10 @@ class FitTrainer(OwnCodeTrainer):
             self._load(weights, model)
             return weights.model
 
+    def close(self) -> None:
+        """Drop the model that was built, to free its memory."""
+        self._weights = None
+
     @cached_property
     def _held_out_count(self) -> int | None:
         """The number of held-out examples, counted once; None if they cannot be counted."""
@@ -228,7 +239,8 @@ class FitTrainer(OwnCodeTrainer):
             if own is None:
                 with self.site.calling("model"):
                     own = self._model() if is_builder(self._model) else self._model
-            weights = weights_in(own)
+            if not (weights := weights_in(own)).parts:
+                weights = weights_in(with_first_weights(own, self.task, model))
             weights.choose_roles(self._architecture.chosen)
             weights.arrange(model.layout, self._architecture)
             if stored := self._local_arrays.stored():

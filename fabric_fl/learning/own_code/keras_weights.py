@@ -14,7 +14,7 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError, TrainerError
-from fabric_fl.learning.own_code.arrays import as_array
+from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.returned import IgnoredWeightsCheck, is_list_like
 from fabric_fl.learning.own_code.roles import Part, Role

@@ -12,15 +12,15 @@ import numpy as np
 from fabric_fl.aggregation import BlobError, ModelBlob, StateBlob, Tensors
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.library import libraries_for, library_of
 from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.nested_arrays.convert import as_array
+from fabric_fl.learning.nested_arrays.library import NestedArrays
 from fabric_fl.learning.own_code.accounting import short_checksum
 from fabric_fl.learning.own_code.architecture import KIND, LOSS, Architecture, Unsent
-from fabric_fl.learning.own_code.array_weights import ArrayWeights
-from fabric_fl.learning.own_code.arrays import as_array
-from fabric_fl.learning.own_code.keras_weights import PACKAGES, KerasWeights
+from fabric_fl.learning.own_code.array_weights import ArrayLibrary
 from fabric_fl.learning.own_code.roles import CHOICES, Role, matching, require_patterns
 from fabric_fl.learning.own_code.weights import Weights, without_index
-from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.learning.torch.runtime import require_package
 from fl_chaincode.records import Task
 
@@ -41,10 +41,10 @@ def weights_of(model: Any, *, send: Patterns = (), statistics: Patterns = (), lo
     """Describe a model by its weights only, for a task in which each organisation supplies its own training code.
 
     Args:
-        model: A model of Keras 2 or 3; a `torch.nn.Module`; lists and dicts of arrays, also nested; or a function that
-            builds one of these. Frozen weights and integer arrays are not averaged, and the ledger gets checksums of
-            them. The integer arrays' initial values are stored there only if the model is a plain list of arrays, as
-            a Flower-style client uses.
+        model: A model of Keras 2 or 3; a `torch.nn.Module`; lists and dicts of arrays, also nested; a model of an added
+            library; or a function that builds one of these. Frozen weights and integer arrays are not averaged, and the
+            ledger gets checksums of them. The integer arrays' initial values are stored there only if the model is a
+            plain list of arrays, as a Flower-style client uses.
         send: Names of further arrays to average, or patterns such as `"backbone.*"`: a layer that `fit` unfreezes, or
             a moving-average teacher. The arrays of a list have the names `"0"`, `"1"` and so on.
         statistics: Arrays that get the plain mean under every server step. Running statistics that have their usual
@@ -64,7 +64,8 @@ def weights_of(model: Any, *, send: Patterns = (), statistics: Patterns = (), lo
         raise ModelError(
             "the model has no weight that training can change",
             code="FL-MODEL-SHAPE",
-            remedy="Unfreeze a layer. Arrays of weights must have a floating-point type.",
+            remedy="Unfreeze a layer. Arrays of weights must have a floating-point type. If the model gets its "
+            "weights only in its first training, pass their initial values, as a dict of arrays by name.",
         )
     named, types = [], []
     for part in weights.sent:
@@ -91,23 +92,21 @@ def weights_of(model: Any, *, send: Patterns = (), statistics: Patterns = (), lo
 
 
 def is_builder(model: Any) -> bool:
-    """Return whether `model` is a function or class that builds a model, and not a Keras or PyTorch model itself."""
-    return callable(model) and not is_from(model, "torch", *PACKAGES)
+    """Return whether `model` is a function or class that builds a model, and not a library's model itself."""
+    return callable(model) and (isinstance(model, type) or not any(libraries_for(model)))
 
 
 def weights_in(model: Any) -> Weights:
-    """Wrap a Keras model, a PyTorch module or nested arrays in the `Weights` class for that library.
+    """Wrap a model in the `Weights` of its library; raise ModelError if its weights cannot be read."""
+    return (library_of(model) or NestedArrays()).weights(model)
 
-    Raises:
-        ModelError: The model's weights cannot be read.
-    """
-    if is_from(model, *PACKAGES) and hasattr(model, "trainable_weights"):  # It may be a PyTorch module, too.
-        return KerasWeights(model)
-    if is_from(model, "torch") and hasattr(model, "state_dict"):
-        from fabric_fl.learning.own_code.torch_weights import TorchWeights
 
-        return TorchWeights(model)
-    return ArrayWeights(model)
+def with_first_weights(own: Any, task: Task, model: ModelBlob) -> Any:
+    """Return a user's model that has no weights before its first training, with those of a task's model."""
+    library, doubles = library_of(own), Architecture.from_text(task.model.architecture).doubles
+    named = enumerate(arrays_by_name(task, model).items())
+    arrays = {name: array.astype(np.float64) if place in doubles else array for place, (name, array) in named}
+    return library.with_arrays(own, arrays) if isinstance(library, ArrayLibrary) else own
 
 
 def copy_of(model: Any) -> Any:

@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.learning.own_code.arrays import as_array, leaves
+from fabric_fl.learning.nested_arrays.convert import as_array, leaves
 
 logger = logging.getLogger(__name__)
 

@@ -14,9 +14,9 @@ from fabric_fl.aggregation import Layout
 from fabric_fl.aggregation.tensors import numbered
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.accounting import names_of, unlike_the_creators, watch_array
 from fabric_fl.learning.own_code.architecture import Architecture
-from fabric_fl.learning.own_code.arrays import as_array
 from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.roles import Part, Role, with_chosen_roles
 from fabric_fl.learning.trainer import TrainingTask

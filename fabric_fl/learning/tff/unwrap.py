@@ -26,6 +26,11 @@ def is_from(thing: Any, *packages: str) -> bool:
     return any(kind.__module__.partition(".")[0] in packages for kind in type(thing).__mro__)
 
 
+def is_tensor(thing: Any) -> bool:
+    """Return whether an object is a tensor or variable of TensorFlow, and not a function or schedule."""
+    return is_from(thing, "tensorflow") and not callable(thing)
+
+
 def unwrapped(model: Any) -> Unwrapped:
     """Return the underlying model, given a model, a function that builds one, or a result of TFF's `from_keras_model`.
 

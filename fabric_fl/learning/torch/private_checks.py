@@ -8,8 +8,8 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from fabric_fl.learning.errors import ModelError, TrainerError
+from fabric_fl.learning.nested_arrays.convert import as_array, leaves
 from fabric_fl.learning.own_code.accounting import checksum
-from fabric_fl.learning.own_code.arrays import as_array, leaves
 from fabric_fl.learning.torch.model import unwrapped
 from fabric_fl.learning.torch.runtime import require_package, torch
 

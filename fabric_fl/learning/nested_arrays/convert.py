@@ -1,7 +1,8 @@
-"""Convert the tensors of any library to numpy, and walk through nested containers of them."""
+"""Convert the tensors of any library to and from numpy, and walk through nested containers of them."""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -18,6 +19,18 @@ def as_array(value: Any) -> Array:
         return np.asarray((value.float() if value.is_floating_point() and value.element_size() < 4 else value).numpy())
     array = np.asarray(value.numpy() if hasattr(value, "numpy") else value)
     return array.astype(np.float32) if array.dtype.name.startswith(("bfloat", "float8")) else array
+
+
+def array_like(leaf: Any, values: Array) -> Any:
+    """Convert numpy values to the library (PyTorch, JAX, TensorFlow or numpy) and dtype of the array `leaf`."""
+    if is_from(leaf, "torch"):
+        return leaf.new_tensor(values, requires_grad=leaf.requires_grad)
+    if is_from(leaf, "jax", "jaxlib"):
+        return sys.modules["jax"].numpy.array(values, leaf.dtype)
+    if is_from(leaf, "tensorflow"):
+        tensor = sys.modules["tensorflow"].cast(values, leaf.dtype)
+        return sys.modules["tensorflow"].Variable(tensor) if hasattr(leaf, "assign") else tensor
+    return np.array(values, leaf.dtype) if hasattr(leaf, "dtype") else values.item()
 
 
 def leaves(tree: Any, name: str = "") -> Iterator[tuple[str, Any]]:

@@ -14,11 +14,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from fabric_fl.testing.libraries import check_library
 from hlf import testing
 from hlf.clientfiles import write_participant_file
 from hlf.testing import DEVNET, NetworkError
 
-__all__ = ["ALL_ROLES", "DEVNET", "FL_CHAINCODE", "Network", "NetworkError"]
+__all__ = ["ALL_ROLES", "DEVNET", "FL_CHAINCODE", "Network", "NetworkError", "check_library"]
 
 FL_CHAINCODE = (sys.executable, "-m", "fl_chaincode")
 ALL_ROLES = {"fl.roles": "trainer,validator,coordinator,auditor,admin"}

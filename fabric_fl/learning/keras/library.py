@@ -1,0 +1,57 @@
+"""Keras 2 and Keras 3 as a `ModelLibrary`. Importing this module does not import Keras."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from fabric_fl.learning.framework_names import optimizer_fields
+from fabric_fl.learning.library import DescribedLibrary
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.tff.model import describe_keras_model
+
+if TYPE_CHECKING:
+    from fabric_fl.learning.own_code.weights import Weights
+
+
+class Keras(DescribedLibrary):
+    """Keras's models, and its `Sequence` of batches."""
+
+    def is_model(self, thing: Any) -> bool:
+        return hasattr(thing, "trainable_weights")
+
+    def weights(self, model: Any) -> Weights:
+        from fabric_fl.learning.own_code.keras_weights import KerasWeights
+
+        return KerasWeights(model)
+
+    def is_data(self, thing: Any) -> bool:
+        return hasattr(thing, "on_epoch_end")
+
+    def count(self, data: Any) -> int | None:
+        from fabric_fl.learning.own_code.examples import count_examples
+
+        sizes = [count_examples(data[number]) for number in range(len(data))]
+        return None if None in sizes else sum(size or 0 for size in sizes)
+
+    def can_split(self, data: Any) -> bool:
+        return False
+
+    def compiled(self, model: Any) -> tuple[Any, tuple[Any, ...]]:
+        compiled = vars(model).get("_compile_metrics") or vars(model).get("compiled_metrics")  # Keras 3, Keras 2
+        metrics = getattr(compiled, "_user_metrics", None) or ()
+        return getattr(model, "loss", None), tuple(metrics) if isinstance(metrics, list) else ()
+
+    def describe(self, model: Any, loss: str, fields: dict[str, Any]) -> ModelDescription:
+        return describe_keras_model(model, loss)
+
+    def require_same_training(
+        self, model: Any, loss: Any, optimizer: Any, described: ModelDescription, spec: Mapping[str, Any]
+    ) -> None:
+        from fabric_fl.learning.keras.step_check import require_same_training
+
+        # Training with noise ignores constraints, and any other server step than the mean would break them.
+        means = [{"step": "fedavg", "learning_rate": rate} for rate in ("1", "1.0")]
+        limits = "privacy" not in spec and spec["server"] in means
+        settings = {} if optimizer is None else optimizer_fields(optimizer)
+        require_same_training(model, loss, optimizer, described, settings, limits=limits)

@@ -13,13 +13,13 @@ import contextlib
 import logging
 import os
 import threading
-from collections.abc import Callable, Mapping
-from copy import deepcopy
+from collections.abc import Callable, Iterator, Mapping
+from copy import copy, deepcopy
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Self
 
 from fabric_fl import notebook
 from fabric_fl._waivers import Accept
@@ -34,6 +34,7 @@ from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import NoData, Trainer, TrainingTask
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.disclosure.rules import OwnRules
+from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.factory import trainer_for_task
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
@@ -68,6 +69,15 @@ if TYPE_CHECKING:
 __all__ = ["CommittedModel", "NotNamedError", "Participant", "connect"]
 
 logger = logging.getLogger(__name__)
+
+_REMEMBERED = 4  # Few, because each task's trainer keeps its data in memory.
+
+
+class _Setup(NamedTuple):
+    """An organisation's context with one trainer, and the task for which `train` created that trainer, if it did."""
+
+    member: OrganisationContext
+    made_for: Task | None = None
 
 
 def connect(profile: str | Path | None = None, **options: Any) -> Participant:
@@ -138,8 +148,6 @@ class Participant:
         self.ledger = ledger
         self._resources = contextlib.ExitStack()
         self._made = contextlib.ExitStack()  # closes the trainer that `train` has created
-        self._given: Trainer | None = None  # the trainer from `connect`, while one from `train` replaces it
-        self._made_for: Task | None = None  # the task for which `train` created its trainer
         self._member = member = OrganisationContext(
             msp_id,
             ledger,
@@ -157,6 +165,8 @@ class Participant:
             spent=spent,
             follow=follow,
         )
+        self._setup = _Setup(member)  # of the latest call of `train` or `run`
+        self._setups: dict[str, _Setup] = {}  # by task, the latest last
         self.spending = member.spending
         self.creator = Creator(msp_id, ledger, store, member.reader, member.notify)
         member.create_if_counted = self.creator.create_if_counted
@@ -174,17 +184,17 @@ class Participant:
     @profile.setter
     def profile(self, folder: Path | None) -> None:
         """Set the configuration folder in which jobs look for the staff's decisions to approve or decline a task."""
-        self._member.approvals = replace(self._member.approvals, profile=folder)
+        self._member.approvals = self._setup.member.approvals = replace(self._member.approvals, profile=folder)
 
     @property
     def has_left(self) -> bool:
         """Whether `run` ended because this organisation withdrew from the network or was removed from the channel."""
-        return self._member.has_left
+        return self._setup.member.has_left
 
     @property
     def logged(self) -> Mapping[str, float]:
         """The newest value of each training metric that the user's `fit` function has passed to `job.log`."""
-        return self._member.logged
+        return self._setup.member.logged
 
     @classmethod
     def connect(
@@ -303,30 +313,22 @@ class Participant:
         progress = notebook.is_interactive() if progress is None else progress
         rounds = None if on_round is None else self._round_caller(task, on_round)
         on_status = None if rounds is None else rounds.report_settled
-        member, choices = (
-            self._member,
-            RunOptions(stop, accept, without_noise, progress, approval, on_status, public_seed),
-        )
-        record = member.outage.call_with_retry(lambda: Question(self.ledger, task).current, stop)
-        member.logged = {}
+        choices = RunOptions(stop, accept, without_noise, progress, approval, on_status, public_seed)
+        record = self._member.outage.call_with_retry(lambda: Question(self.ledger, task).current, stop)
+        self._member.logged = self._setup.member.logged = {}
         has_trainer = data is None and holdout is None and not options
         table = None
         if not has_trainer and record.id == task:
             self._warn_if_task_ended(task, stop)
-        if has_trainer:
-            self._restore_original_trainer()
         if record.id != task:  # The kind of model is not known until the records are counted.
-            if not has_trainer:
-                self._use_new_trainer(
-                    record, data, holdout, {name: options[name] for name in options.keys() & {"reading"}}
-                )
+            reading = {name: options[name] for name in options.keys() & {"reading"}}
+            member = self._begin(task, None if has_trainer else self._new_setup(record, data, holdout, reading))
             if not workflow.count_in_one_rank(member, task, record, choices):
                 return self.result(record.id)
-            table = self.table
+            table = member.table
             record = self.ledger.task(task)
-        if not has_trainer:
-            self._use_new_trainer(record, data, holdout, options, table)
-        model = workflow.run(member, task, choices, then=partial(self._report_benefit, stop))
+        member = self._begin(task, None if has_trainer else self._new_setup(record, data, holdout, options, table))
+        model = workflow.run(member, task, choices, then=partial(_report_benefit, member, stop))
         workflow.await_settlement(member, model.task, stop)
         result = self._read_result(model)
         if rounds is not None and not choices.is_stopped and result.committed.task.id == task:
@@ -458,9 +460,8 @@ class Participant:
             FabricFLError: the data do not fit the task's model, training diverged, or the store is full. Nothing is
                 lost: correct the cause and run again.
         """
-        self._restore_original_trainer()
         options = RunOptions(stop, accept, without_noise, progress, approval, public_seed=public_seed)
-        return workflow.run(self._member, task, options)
+        return workflow.run(self._begin(task), task, options)
 
     def latest(self, task: str) -> CommittedModel:
         """Fetch the newest committed model, or the initial one before the first round."""
@@ -474,18 +475,26 @@ class Participant:
         """Fetch a task's committed model by its number; 0 is the initial model."""
         return self._member.model(task, number)
 
-    def evaluate(self, model: CommittedModel) -> dict[str, float]:
-        """Evaluate a model on this organisation's holdout; return its loss and metrics by name."""
-        weights = self._member.with_own_layers(model).weights
-        return self._member.trainer_in(model.task).evaluate(TrainingTask.from_spec(model.task), weights)
+    def evaluate(self, model: CommittedModel, *, task: str | None = None) -> dict[str, float]:
+        """Evaluate a model on this organisation's holdout; return its loss and metrics by name.
 
-    def predict(self, model: CommittedModel, record: Any) -> Any:
+        Args:
+            model: A committed model, also of another task.
+            task: ID of the task whose holdout is used: one of the last four in which this object has taken part. By
+                default, it is the latest.
+        """
+        weights = self._member.with_own_layers(model).weights
+        with self._setup_of(task) as setup:
+            return setup.member.trainer_in(model.task).evaluate(TrainingTask.from_spec(model.task), weights)
+
+    def predict(self, model: CommittedModel, record: Any, *, task: str | None = None) -> Any:
         """Predict the target of new records, which are written as in this organisation's own file.
 
         Args:
             model: A committed model.
             record: One record, as values by header; or a DataFrame, a file, or a database cursor after its query. If
                 the task has no schema, an array with the features of each example.
+            task: ID of the task whose `reading` options and PyTorch module are used, as for `evaluate`.
 
         Returns:
             For an array, the model's outputs.
@@ -497,7 +506,9 @@ class Participant:
             LearningError: A record does not fit the task.
         """
         own = self._member.with_own_layers(model)
-        return inference.predictions(own, record, self._member.trainer, partial(self.module, model))
+        with self._setup_of(task) as setup:
+            module = partial(self._module_builder(model.task, setup), own)
+            return inference.predictions(own, record, setup.member.trainer, module)
 
     def decide(self, model: CommittedModel, state: Any) -> int:
         """Return the index of the best action in a state, according to a policy learnt by offline RL.
@@ -523,7 +534,7 @@ class Participant:
             ModelError: Building the PyTorch module needs a function that the task names, and this organisation has not
                 allowed that function to be imported.
         """
-        return self._module_builder(model.task)(self._member.with_own_layers(model))
+        return self._module_builder(model.task, self._setup)(self._member.with_own_layers(model))
 
     def compare(self, task: str, number: int | None = None) -> Comparison:
         """Compare a committed federated model with a model that this organisation trains only on its own data.
@@ -548,7 +559,7 @@ class Participant:
             raise LedgerRefused("FL-MODEL-UNKNOWN", f"{task} has no common model yet")
         from fabric_fl.tabular.compare_job import compare
 
-        return compare(self._member, task, chosen)[0]
+        return compare(self._setup.member, task, chosen)[0]
 
     def comparison(self, task: str) -> Comparison | None:
         """Return the saved comparison of a task's best federated model with a model trained only on local data.
@@ -579,7 +590,7 @@ class Participant:
         """
         from fabric_fl.tabular.benefit.job import benefit
 
-        return benefit(self._member, task)
+        return benefit(self._setup.member, task)
 
     def analysis_table(self, task: str) -> Any:
         """Return the table of an analysis as a pandas DataFrame with all digits.
@@ -621,10 +632,10 @@ class Participant:
     ) -> None:
         self.close()
 
-    def _use_new_trainer(
+    def _new_setup(
         self, task: Task, data: Any, holdout: Any, options: Mapping[str, Any], table: OwnTable | None = None
-    ) -> None:
-        """Create a trainer for a task from the data passed to `train`, and make it the current trainer.
+    ) -> _Setup:
+        """Create a trainer for a task from the data passed to `train`, in a copy of the organisation's context.
 
         The trainer reuses a `table` that was read before, because a database cursor can be read only once.
         """
@@ -633,11 +644,37 @@ class Participant:
         trainer = trainer_for_task(task, data, holdout, options, partial(self._site_for_own_code, task.id))
         if table is not None and isinstance(trainer, BaseTrainer) and type(trainer.table) is type(table):
             trainer.table = table
+        member = copy(self._member)
+        member.use(trainer)
+        return _Setup(member, task)
+
+    def _begin(self, task: str, made: _Setup | None = None) -> OrganisationContext:
+        """Close the trainer of the previous job, and return the context for a job in `task`.
+
+        The job uses the trainer in `made`, or else the one that was passed to `connect`.
+        """
         self._made.close()
-        self._made.callback(trainer.close)
-        self._given = self._member.trainer if self._given is None else self._given
-        self._made_for = task
-        self._member.use(trainer)
+        if made is not None:
+            self._made.callback(made.member.trainer.close)
+        self._setup = made or _Setup(self._member)
+        self._setups.pop(task, None)
+        self._setups = dict([*self._setups.items(), (task, self._setup)][-_REMEMBERED:])
+        return self._setup.member
+
+    @contextlib.contextmanager
+    def _setup_of(self, task: str | None) -> Iterator[_Setup]:
+        """Yield the trainer's setup for a task, or the latest for None. An earlier trainer is closed again after it."""
+        if task is not None and task not in self._setups:
+            raise OptionError(
+                f"{task} is not among the last {_REMEMBERED} tasks in which this object has taken part",
+                remedy=f"Call `train({task!r}, …)` with your data first. If the task has ended, that trains nothing.",
+            )
+        setup = self._setup if task is None else self._setups[task]
+        try:
+            yield setup
+        finally:
+            if setup is not self._setup and setup.made_for is not None:
+                setup.member.trainer.close()
 
     def _warn_if_task_ended(self, task: str, stop: threading.Event | None) -> None:
         """Tell the user that this call of `train` will train nothing, if the task has already ended."""
@@ -647,19 +684,12 @@ class Participant:
                 "and options of the earlier call. To train with other ones, create a task with another ID."
             )
 
-    def _restore_original_trainer(self) -> None:
-        """Close the trainer that `train` created, if any, and switch back to the one that was passed to `connect`."""
-        if self._given is not None:
-            self._made.close()
-            self._member.use(self._given)
-            self._given = self._made_for = None
-
-    def _module_builder(self, task: Task) -> Callable[[CommittedModel], Any]:
+    def _module_builder(self, task: Task, setup: _Setup) -> Callable[[CommittedModel], Any]:
         """Return a function that turns a task's committed model into an object of its library, such as Keras.
 
         The function still works after `close`.
         """
-        trainer, other = self._member.trainer, self._made_for or task
+        trainer, other = setup.member.trainer, setup.made_for or task
         if other.id != task.id and any(kind_of(each.model.kind).own_code for each in (task, other)):
             trainer = NoData()  # Own code knows only its own task's model.
         return module_builder(task, trainer, self.creator.modules.get(task.id))
@@ -677,7 +707,7 @@ class Participant:
         record = self._member.outage.call_with_retry(partial(self.ledger.participant, self.msp_id))
 
         def show(newest: Mapping[str, float]) -> None:
-            self._member.logged = newest
+            self._setup.member.logged = newest
 
         private = self._member.private
         local = local_array_store(private, task)
@@ -713,7 +743,7 @@ class Participant:
 
         If the organisation has left the network and the peers reject its queries, the result has only the model.
         """
-        build = partial(self._module_builder(model.task), self._member.with_own_layers(model))
+        build = partial(self._module_builder(model.task, self._setup), self._member.with_own_layers(model))
         if not self.has_left:
             result = self._member.outage.call_with_retry(partial(Result.read, self.ledger, model, build))
             if local := self._local_metrics(model.task):
@@ -740,19 +770,17 @@ class Participant:
         Returns:
             Whether the task exists. False if `stop` was set, or this organisation has left the network.
         """
-        return workflow.await_task(self._member, task, counting, stop)
+        return workflow.await_task(self._setup.member, task, counting, stop)
 
     @property
     def table(self) -> OwnTable | None:
         """The table of records that this organisation's trainer reads; None if the trainer has no table."""
-        return self._member.table
+        return self._setup.member.table
 
-    def _report_benefit(self, stop: threading.Event | None, task: Task) -> None:
-        """Report how much better a task's federated model is than models that each organisation trains by itself.
 
-        This does nothing unless the task trains on tables with a schema.
-        """
-        if task.data is not None:  # Only tasks on tables have a benefit.
-            from fabric_fl.tabular.benefit.job import report_benefit
+def _report_benefit(member: OrganisationContext, stop: threading.Event | None, task: Task) -> None:
+    """Report how much better a task's federated model is than models that each organisation trains by itself."""
+    if task.data is not None:  # Only tasks on tables have a benefit.
+        from fabric_fl.tabular.benefit.job import report_benefit
 
-            report_benefit(self._member, task.id, stop)
+        report_benefit(member, task.id, stop)

@@ -18,6 +18,7 @@ import waiting
 import fabric_fl as fl
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
+from fabric_fl.data import ReadingOptions
 from fabric_fl.learning import DataError, NumpyTrainer, SavedModel, describe_mlp
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.ledger import LedgerRefused
@@ -81,6 +82,47 @@ def test_a_task_is_trained_scored_and_paid(network, caplog):
     with pytest.raises(LedgerRefused, match="first exists with other fields") as error:
         network["North"].create_task("first", MODEL, rounds=4, budget=900)
     assert "create_task('first-2', {'from': 'first'}" in error.value.remedy
+
+
+def test_evaluate_uses_the_holdout_of_the_task_that_it_names_or_else_of_the_latest(network):
+    x, y = DATA["North"]
+    with fl.connect(network["North"].profile) as me:
+
+        def train(task, labels):
+            me.create_task(task, MODEL, rounds=1, trainers=["North"], validators=["North"], training={"epochs": 5})
+            return me.train(task, (x, y), holdout=(x, labels)).committed
+
+        model = train("straight", y)
+        right = ((me.predict(model, x)[:, 0] > 0.5) == y).mean()
+        train("flipped", 1 - y)
+
+        assert right > 0.7
+        assert me.evaluate(model, task="straight")["accuracy"] == pytest.approx(right)
+        assert me.evaluate(model, task="flipped")["accuracy"] == pytest.approx(1 - right)
+        assert me.evaluate(model)["accuracy"] == pytest.approx(1 - right)
+        me.run("flipped")  # with the trainer of `connect`, which has no data
+        assert me.evaluate(model, task="straight")["accuracy"] == pytest.approx(right)
+        with pytest.raises(DataError):
+            me.evaluate(model)
+        for later in range(3):
+            train(f"later-{later}", y)
+        with pytest.raises(OptionError, match="straight is not among the last 4 tasks"):
+            me.evaluate(model, task="straight")
+
+
+def test_predict_reads_records_as_in_the_task_that_it_names(network, tmp_path):
+    (tmp_path / "schema.yaml").write_text(SCHEMA)
+    (tmp_path / "own.csv").write_text("years,sick\n" + "".join(f"{age},{age > 50}\n" for age in range(10, 90)))
+    only = {"rounds": 1, "trainers": ["North"], "validators": ["North"]}
+    with fl.connect(network["North"].profile) as me:
+        me.create_task("mapped", {"kind": "numpy-mlp"}, data=tmp_path / "schema.yaml", **only)
+        model = me.train("mapped", tmp_path / "own.csv", reading=ReadingOptions(columns={"years": "age"})).committed
+        me.create_task("arrays", MODEL, **only)
+        me.train("arrays", DATA["North"])
+
+        assert me.predict(model, {"years": 70}, task="mapped") == me.predict(model, {"age": 70})
+        with pytest.raises(fl.FabricFLError, match="years"):
+            me.predict(model, {"years": 70})
 
 
 def test_a_seed_gives_the_same_digests_under_any_name(network):

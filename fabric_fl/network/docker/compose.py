@@ -6,7 +6,6 @@ import datetime
 import json
 import os
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from typing import Any
 
 from fabric_fl.network.directory import Home
@@ -37,11 +36,6 @@ class Compose:
     def __init__(self, home: Home, docker: Docker | None = None) -> None:
         self._home = home
         self._found = docker
-
-    @staticmethod
-    def file(home: Home) -> Path:
-        """Return the path of compose.yaml, which exists only if the network runs in Docker."""
-        return home.compose_file
 
     def is_running(self) -> bool:
         """Return whether the network has any containers, including stopped ones."""
@@ -100,7 +94,7 @@ class Compose:
             for path in program.container.writes if program.container is not None else ():
                 # if Docker created it, root would own it
                 make_private(self._home.root / path)
-        write_atomically(self.file(self._home), render(self._home, list(programs)), mode=PRIVATE)
+        write_atomically(self._home.compose_file, render(self._home, list(programs)), mode=PRIVATE)
         self._run_docker_compose("up", "--detach", "--no-build", "--remove-orphans", seconds=_UP_SECONDS)
 
     def restart(self, name: str) -> None:
@@ -139,7 +133,7 @@ class Compose:
 
     def _compose_arguments(self) -> list[str]:
         """Return the `docker compose` arguments that select this network's project and file."""
-        return ["compose", "--project-name", project(self._home), "--file", str(self.file(self._home))]
+        return ["compose", "--project-name", project(self._home), "--file", str(self._home.compose_file)]
 
     def _run_docker_compose(self, *arguments: str, seconds: float) -> str:
         """Run `docker compose` on this network's project with a timeout, and return its standard output."""

@@ -61,6 +61,7 @@ nav:
           - TensorFlow Federated: tff.md
           - models.md
           - large-models.md
+          - own-kinds.md
           - api.md
           - Task files: tasks.md
           - Compared with Flower: flower.md

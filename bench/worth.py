@@ -26,7 +26,7 @@ import pandas as pd
 
 from fabric_fl import Participant
 from fabric_fl.aggregation import ModelBlob, RoundInputs, UpdateInput, aggregate, read_model, write
-from fabric_fl.analyses.stats.paired_test import Differences
+from fabric_fl.analyses.jobs.benefit import differences_of
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.data import DataSpec, SchemaError
@@ -39,7 +39,7 @@ from fabric_fl.network.consortium import Consortium
 from fabric_fl.tabular.benefit.creation import ensure_benefit_task
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.local_baseline import Ridge, train_local_baseline
-from fabric_fl.tabular.benefit.task import differences_of
+from fabric_fl.tabular.benefit.paired_test import Differences
 from hlf.osutil.strictyaml import loads
 
 ROUNDS, RATE, EPOCHS, BATCH = 8, "0.6", 2, 40

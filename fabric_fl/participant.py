@@ -164,6 +164,7 @@ class Participant:
             rules=rules,
             spent=spent,
             follow=follow,
+            progress_bar=lambda shown: notebook.TaskBar(shown=notebook.is_in_notebook() if shown is None else shown),
         )
         self._setup = _Setup(member)  # of the latest call of `train` or `run`
         self._setups: dict[str, _Setup] = {}  # by task, the latest last

@@ -1,13 +1,14 @@
 """Plug-ins: kinds of model that other packages add through the entry point group `fabric_fl.kinds`.
 
-An entry point's name is the kind as task files write it, and its object is a `Study` or a `Kind`. A task's record names
-the package, so an organisation that lacks it is shown what to install. Importing this module loads no plug-in.
+An entry point's name is the kind as task files write it, and its object is a `Study` or a `ModelKind`. A task's record
+names the package, so an organisation that lacks it is shown what to install. Importing this module loads no plug-in.
 """
 
 from __future__ import annotations
 
 import json
 from functools import cache
+from importlib import import_module
 from typing import Any, NamedTuple
 
 from fabric_fl.errors import FabricFLError
@@ -36,12 +37,19 @@ class Plugin(NamedTuple):
 
     Attributes:
         package: The name of that package, as pip installs it.
-        target: The entry point's object: a `Study`, which computes a statistical analysis, or a `Kind`, the registry
-            entry of a kind of model.
+        target: The entry point's object: a `Study`, which computes a statistical analysis, a `ModelKind` or a `Kind`.
     """
 
     package: str
     target: Any
+
+
+def import_object(named: Any) -> Any:
+    """Import what the text ``module:name`` names. Anything but text is returned as it is."""
+    if not isinstance(named, str):
+        return named
+    module, _, name = named.partition(":")
+    return getattr(import_module(module), name)
 
 
 @cache

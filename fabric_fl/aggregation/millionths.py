@@ -71,3 +71,11 @@ def is_capped(value: float) -> bool:
 def examples_in(metrics: Mapping[str, int]) -> int | None:
     """Return the number of held-out records stored with a model's metrics on the ledger; None if it is not stored."""
     return metrics[NUM_EXAMPLES] // 10**6 if NUM_EXAMPLES in metrics else None
+
+
+def loss_limit(loss: float, factor: int) -> float:
+    """Return the loss above which a later model is more than `factor` times worse than one with this loss.
+
+    A loss can be negative, as a negative log-likelihood can. It may then rise by as much as a positive one of its size.
+    """
+    return factor * loss if loss >= 0 else loss + (factor - 1) * abs(loss)

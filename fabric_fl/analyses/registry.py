@@ -7,26 +7,24 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.learning.registry import LINKED, STUDIES
-from fabric_fl.plugins import PACKAGE, AddedKindError, load_plugin, require_package
+from fabric_fl.learning.registry import AUXILIARY, LINKED, MODELS, STUDIES
+from fabric_fl.plugins import PACKAGE, AddedKindError, import_object, load_plugin, require_package
 
 if TYPE_CHECKING:
     from fabric_fl.analyses.computation import Study
     from fabric_fl.analyses.presentation import Analysis
     from fabric_fl.data.spec import DataSpec
 
-OTHERS = frozenset({"keras", "numpy-mlp", "torch", "weights", "counts", "worth", *LINKED})
+OTHERS = frozenset({*MODELS, *AUXILIARY, *LINKED})
 """Kinds of models that fabric-fl knows and that no `Study` computes: no package adds them."""
 
 
 def analysis_class(kind: str) -> type[Analysis]:
     """Import and return the `Analysis` class of a built-in kind of analysis, such as "logistic"."""
-    module, _, name = (STUDIES.get(kind) or LINKED[kind]).partition(":")
-    analysis: type[Analysis] = getattr(import_module(module), name)
+    analysis: type[Analysis] = import_object(STUDIES.get(kind) or LINKED[kind])
     return analysis
 
 

@@ -28,7 +28,7 @@ from fabric_fl.aggregation.header import Header
 from fabric_fl.aggregation.inputs import expected_header
 from fabric_fl.audit.finding import Finding
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
-from fabric_fl.learning.registry import import_object, kind_of, pieces_of
+from fabric_fl.learning.registry import kind_of, pieces_of
 from fabric_fl.ledger.status import SubmittedUpdate
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
@@ -262,9 +262,9 @@ def check_by_kind(task: Task, before: Files | Finding, result: AggregationResult
     Only some kinds of model have such rules. They can be broken even if the updates were aggregated correctly: for
     example, if one organisation sent decision trees that differ from those of the other organisations.
     """
-    replay = kind_of(task.model.kind).replay
+    replay = kind_of(task.model.kind).hooks.replay
     if not replay or task.data is None or isinstance(before, Finding) or isinstance(result, Finding):
         return
     models = (read_model(file.path, file.digest, file.size, file.verified) for file in (before[0], result.model))
-    if difference := import_object(replay)(task, *models):
+    if difference := replay(task, *models):
         yield Finding("model", None, difference)

@@ -472,8 +472,9 @@ def preview(
 
     from fabric_fl.cli.support.files import new_file
     from fabric_fl.cli.support.session import open_session
+    from fabric_fl.learning.registry import kind_of
     from fabric_fl.ledger.masked_weights import MaskedTasks
-    from fabric_fl.tasks.taskgroup import COUNTS, Question
+    from fabric_fl.tasks.taskgroup import Question
     from fabric_fl.web.views.preview import Preview
     from fabric_fl.workspace.disclosure_preview import preview_disclosure
     from hlf.profile import ConnectionProfile
@@ -484,7 +485,7 @@ def preview(
             record, me = Question(session.ledger, task).current, session.msp_id
             names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
             known = MaskedTasks(session.ledger) if record.masking else None
-        terms, is_counting = _data_spec_of(record), record.model.kind == COUNTS
+        terms, is_counting = _data_spec_of(record), kind_of(record.model.kind).is_counting
         sent = preview_disclosure(record, terms, file, holdout, reading, ConnectionProfile.load(profile).participant)
         shown = Preview(
             *(file.name, me, record, is_counting, sent.schema, sent.counts, sent.sent_before),

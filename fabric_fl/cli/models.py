@@ -23,7 +23,9 @@ from fabric_fl.cli.support.output import Output, label, with_output
 from fabric_fl.cli.support.revocation_warning import warn_revoked
 from fabric_fl.cli.support.saved_data_args import SavedDataOptions
 from fabric_fl.cli.support.session import open_session, with_profile
-from fabric_fl.learning.registry import Export, export_forms, export_of, import_object, kind_of
+from fabric_fl.learning.model_kind import Export
+from fabric_fl.learning.registry import export_forms, export_of, kind_of
+from fabric_fl.plugins import import_object
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions

@@ -169,7 +169,7 @@ def run(
     from fabric_fl.cli.support.dataset import devices_trainer, trainer_for
     from fabric_fl.jobs.lock import job_lock
     from fabric_fl.learning import LogTrainer, NoData
-    from fabric_fl.learning.registry import CROSSED, kind_of
+    from fabric_fl.learning.registry import CROSSED, kind_of, require_trainer
     from fabric_fl.participant import Participant
     from fabric_fl.tasks.taskgroup import COUNTS, counted_task
     from fabric_fl.workspace.approval_requests import ApprovalCheck, RunInputs
@@ -233,7 +233,8 @@ def run(
             if kind is None:
                 out.text(_LEFT.format(me.msp_id), {"task": task, "left": True})
                 return
-            if kind_of(kind).trainers != kind_of(COUNTS).trainers:
+            trainers = kind_of(kind).trainers
+            if trainers is None or [*trainers()] != [*require_trainer(COUNTS)]:
                 resources.close()
                 me, permission = join(kind)
         if own is not None:
@@ -244,10 +245,10 @@ def run(
             value = {"task": task, "left": True, "model": model.number, "digest": model.digest}
             out.text(_LEFT.format(me.msp_id) + last, value)
             return
-        metrics = me.evaluate(model) if holdout and kind != COUNTS else {}
+        metrics = me.evaluate(model) if holdout and not kind_of(kind).is_counting else {}
         text = "".join(f", {name} {value:.4f}" for name, value in sorted(metrics.items()))
         value = {"task": task, "model": model.number, "digest": model.digest, "metrics": metrics}
-        if kind == COUNTS:
+        if kind_of(kind).is_counting:
             follows = counted_task(task)
             out.text(
                 f"{task} has ended: the initial counts are complete. To train, run this command for {follows}.", value
@@ -274,14 +275,14 @@ def _interruptible(task: str) -> Iterator[None]:
 def _print_conclusion(me: Participant, model: CommittedModel, own: SavedDataOptions | None) -> None:
     """Print an analysis's result or the best model, and the comparison with the organisation's own model."""
     from fabric_fl.learning import TrainingTask
-    from fabric_fl.learning.registry import kind_of, part_of
+    from fabric_fl.learning.registry import kind_of
     from fabric_fl.reporting.best_model import best_model
 
     task, kind = model.task.id, kind_of(model.task.model.kind)
     if kind.results and model.number:
         from fabric_fl.cli.results import report_lines
 
-        report = part_of(model.task.model.kind, "results")(TrainingTask.from_spec(model.task), model.weights)
+        report = kind.results(TrainingTask.from_spec(model.task), model.weights)
         click.echo("\n".join(("", *report_lines(report))))
     elif (best := best_model(me.ledger.scores(task))) is not None:
         _eprint(str(best))

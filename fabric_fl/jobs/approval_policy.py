@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.registry import import_object
+from fabric_fl.plugins import import_object
 from fl_chaincode.records import Task
 
 APPROVALS_FOLDER = Path("desk", "approvals")

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, cast
+from typing import TYPE_CHECKING, Literal, Protocol, cast
 
 from fabric_fl._waivers import Accept
 from fabric_fl.aggregation import AggregationWorker, Tensors
@@ -29,9 +29,9 @@ from fabric_fl.learning.registry import require_kind, trainer_in
 from fabric_fl.learning.trainer import abilities, runs_own_code
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.ledger.waiting import who_left
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModel, CommittedModels
-from fabric_fl.reporting.withdrawal_text import who_left
 from fabric_fl.tasks.running_statistics import statistics_of
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import WITHDRAWN, Round, Task
@@ -44,6 +44,11 @@ logger = logging.getLogger(__name__)
 
 Observer = Callable[[str, str, int], None]
 Follow = Callable[[], contextlib.AbstractContextManager[FLLedger]]
+
+
+class ProgressBar(Protocol):
+    def update(self, status: TaskStatus, logged: Mapping[str, float]) -> None:
+        """Show a task's progress, and the metrics that the organisation's own code has logged."""
 
 
 @dataclass(frozen=True)
@@ -80,6 +85,7 @@ class OrganisationContext:
         create_if_counted: Callback that takes the ID of a task that this program has requested, and creates the task if
             the preliminary count of the organisations' records is complete.
         follow: Opens a ledger client that reads from a local copy of the ledger; None if there is no such copy.
+        progress_bar: Opens a job's progress bar, given the job's option `progress`.
         logged: The latest value of each metric that the user's training code has logged, for the progress bar.
         has_left: Whether the last job ended because the organisation withdrew or was removed from the channel.
     """
@@ -99,6 +105,7 @@ class OrganisationContext:
     rules: OwnRules | None
     spent: SpentFile | None
     follow: Follow | None
+    progress_bar: Callable[[bool | None], contextlib.AbstractContextManager[ProgressBar]]
     approvals: ApprovalPolicy = field(default_factory=ApprovalPolicy)
     create_if_counted: Callable[[str], object] = lambda _task: None
     logged: Mapping[str, float] = field(default_factory=dict)

@@ -14,7 +14,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import runs_own_code
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.newer_tasks import require_understood
-from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, has_rounded_counts, name_of
+from fabric_fl.tasks.taskgroup import BENEFIT, has_rounded_counts, name_of
 from fl_chaincode.records import WITHDRAWN, Task
 
 logger = logging.getLogger(__name__)
@@ -103,7 +103,7 @@ def _require_noise(member: OrganisationContext, task: Task) -> None:
     A budget covers a task that uses differential privacy and has the budget's purpose. The contract creates no task
     with noise for a purpose that lacks a budget. A preliminary task that only counts records is always allowed.
     """
-    if member.msp_id not in task.trainers or task.model.kind == COUNTS:
+    if member.msp_id not in task.trainers or kind_of(task.model.kind).is_counting:
         return
     budgets = [budget.purpose for budget in member.ledger.budgets(member.msp_id)]
     if budgets and (task.privacy is None or task.purpose not in budgets):

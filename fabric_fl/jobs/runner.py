@@ -29,10 +29,9 @@ from fabric_fl.learning.trainer import abilities
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.models import CommittedModel
-from fabric_fl.notebook import TaskBar, is_in_notebook
-from fabric_fl.reporting.stopping import stopped_unmeasured
 from fabric_fl.tasks.taskgroup import name_of
-from fl_chaincode.records import CANCELLED, SUSPENDED
+from fl_chaincode.records import CANCELLED, SUSPENDED, Head, Task
+from fl_chaincode.training.early_stopping import PATIENCE
 from hlf.gateway import GatewayError
 
 logger = logging.getLogger(__name__)
@@ -98,8 +97,7 @@ class Job:
         member, task, ledger = self._member, self._context.task, self._context.ledger
         refusals, dismissal = _Refusals(member.ledger, member.msp_id), member.dismissal()
         status: TaskStatus | None = None
-        shown = is_in_notebook() if self._options.progress is None else self._options.progress
-        with Wakeups(ledger, task.id) as wakeups, TaskBar(shown=shown) as bar, self._sign:
+        with Wakeups(ledger, task.id) as wakeups, member.progress_bar(self._options.progress) as bar, self._sign:
             while not self._options.is_stopped:
                 member.approvals.require_no_refusal(name_of(task))
                 known = None if status is None else wakeups.predicted_status(status, member.msp_id)
@@ -221,6 +219,16 @@ def _cancellation_notice(status: TaskStatus) -> str:
     models = status.head.j
     newest = f"the newest is model {models}" if models else "there is only the initial one, which has learnt nothing"
     return f"{name_of(status.task)} was cancelled after {models} of {status.task.rounds} models: {newest}"
+
+
+def stopped_unmeasured(task: Task, head: Head) -> str:
+    """Return a sentence if a task stopped early because no validator measured its early-stopping metric; else ""."""
+    if task.stop is None or head.stopped != PATIENCE or head.best is not None:
+        return ""
+    return (
+        f"{task.id} ended after {head.j} of {task.rounds} models, because no validator measured its "
+        f"{task.stop.metric}. Give the validators a holdout, or create a task without `stop`."
+    )
 
 
 class _Refusals:

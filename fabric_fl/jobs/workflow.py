@@ -17,12 +17,12 @@ from fabric_fl.jobs.roles.masked_trainer import forget_ended_keys
 from fabric_fl.jobs.runner import Job
 from fabric_fl.jobs.table_copies import forget_ended_copies
 from fabric_fl.jobs.wait_notices import awaiting_creation_notice
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.torch.distributed import rank, world_size
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModel
-from fabric_fl.tasks.taskgroup import Question, require_not_ended
+from fabric_fl.tasks.taskgroup import CURVES, Question, require_not_ended
 from fl_chaincode.records import RUNNING, Task
 from hlf.gateway import GatewayError
 
@@ -144,11 +144,11 @@ def _run_as_only_job(member: OrganisationContext, task: str, options: RunOptions
 
 def _follow_up(member: OrganisationContext, task: Task, options: RunOptions) -> None:
     """Take part in the tasks that follow a statistical analysis, such as survival curves, if its plan asks for any."""
-    follow_up = kind_of(task.model.kind).follow_up
-    if not follow_up or member.msp_id not in (*task.trainers, *task.validators) or options.is_stopped:
+    if member.msp_id not in (*task.trainers, *task.validators) or options.is_stopped:
         return
-    if task.data is not None and DataSpec.from_text(task.data).plan is not None:
-        import_object(follow_up)(member, task, options)
+    has_plan = task.data is not None and DataSpec.from_text(task.data).plan is not None
+    if has_plan and (follow_up := kind_of(task.model.kind).hooks.follow_up or kind_of(CURVES).hooks.follow_up):
+        follow_up(member, task, options)
 
 
 class JoinDeadline(threading.Event):

@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from fabric_fl.learning.import_allowlist import allowing
     from fabric_fl.learning.keras.trainer import KerasTrainer
     from fabric_fl.learning.library import ModelLibrary
-    from fabric_fl.learning.models.description import ModelDescription
+    from fabric_fl.learning.model_kind import AnalysisHooks, Export, ModelKind
+    from fabric_fl.learning.models.description import ModelDescription, ModelRequest
     from fabric_fl.learning.models.model_file import SavedModel
     from fabric_fl.learning.no_data import NoData
     from fabric_fl.learning.numpy_trainer import NumpyTrainer, describe_mlp
@@ -43,9 +44,11 @@ if TYPE_CHECKING:
     from fabric_fl.tabular.offline_rl.policy import decide, play
 
 __all__ = [
+    "AnalysisHooks",
     "ArrayLibrary",
     "CountingTrainer",
     "DataError",
+    "Export",
     "GradientTrainer",
     "KerasTrainer",
     "LearningError",
@@ -53,7 +56,9 @@ __all__ = [
     "LogTrainer",
     "ModelDescription",
     "ModelError",
+    "ModelKind",
     "ModelLibrary",
+    "ModelRequest",
     "NoData",
     "NumpyTrainer",
     "SavedModel",
@@ -78,13 +83,17 @@ __all__ = [
 __getattr__ = loader(
     __name__,
     {
+        "AnalysisHooks": "model_kind",
         "ArrayLibrary": "own_code.array_weights",
         "CountingTrainer": "trainer",
+        "Export": "model_kind",
         "GradientTrainer": "trainer",
         "KerasTrainer": "keras.trainer",
         "LogTrainer": ".tabular.offline_rl.fitted_q",
         "ModelDescription": "models.description",
+        "ModelKind": "model_kind",
         "ModelLibrary": "library",
+        "ModelRequest": "models.description",
         "NoData": "no_data",
         "NumpyTrainer": "numpy_trainer",
         "SavedModel": "models.model_file",

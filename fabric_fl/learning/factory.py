@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,8 +14,9 @@ from fabric_fl.data import DataSpec
 from fabric_fl.learning.errors import DataError, OptionError
 from fabric_fl.learning.no_data import NoData
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
-from fabric_fl.learning.registry import import_object, kind_of, make_trainer, require_trainer
+from fabric_fl.learning.registry import POLICY_TRAINER, kind_of, make_trainer, require_trainer
 from fabric_fl.learning.trainer import Trainer
+from fabric_fl.plugins import import_object
 from fl_chaincode.records import Task
 
 if TYPE_CHECKING:
@@ -38,18 +39,16 @@ def trainer_for_task(
         OptionError: The trainer does not have one of the options.
     """
     if own_code := kind_of(task.model.kind).own_code:
-        trainer: Trainer = import_object(own_code)(task, site(), data, holdout, options)
-        return trainer
+        return own_code(task, site(), data, holdout, options)
     if data is None and "client" not in options:
         if holdout is not None or options:
             raise DataError("a holdout or an option was given, but no data", code="FL-DATA-EMPTY", remedy="Add data.")
         return NoData()
     if task.data is not None and DataSpec.from_text(task.data).policy is not None:
-        from fabric_fl.tabular.offline_rl.fitted_q import LogTrainer
-
-        _require_known_options([LogTrainer], options)
-        return LogTrainer(data, holdout)
-    _require_known_options([import_object(name) for name in require_trainer(task.model.kind).trainers], options)
+        from_log: Callable[[Any, Any], Trainer] = import_object(POLICY_TRAINER)
+        _require_known_options([from_log], options)
+        return from_log(data, holdout)
+    _require_known_options(require_trainer(task.model.kind), options)
     trainer = make_trainer(task.model.kind, load_npz(data), load_npz(holdout, held_out=True), **options)
     if "fit" in options:
         trainer.site = site()  # type: ignore[attr-defined]  # A trainer that takes `fit` has it.
@@ -93,7 +92,7 @@ def _read_features_and_labels(path: Path, *, held_out: bool) -> tuple[np.ndarray
         raise DataError(f"{path} has no arrays x and y: {error}", code="FL-DATA-FILE", remedy=_REMEDY) from error
 
 
-def _require_known_options(trainers: list[type], options: Mapping[str, Any]) -> None:
+def _require_known_options(trainers: Sequence[Callable[..., Trainer]], options: Mapping[str, Any]) -> None:
     """Raise OptionError for an option that none of these trainer classes takes as a keyword argument."""
     parameters = [parameter for kind in trainers for parameter in inspect.signature(kind).parameters.values()]
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):

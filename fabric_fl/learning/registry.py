@@ -1,9 +1,8 @@
 """Registry of model kinds, through which trainers, analyses and other packages plug into the core.
 
-A task names the kind of its model, and everything that depends on the kind asks here: reading a task file, joining,
-training, aggregating, predicting and exporting. An entry names its code as ``module:name``, which is imported when it
-is needed. An analysis is listed by its class, here or by the entry point `fabric_fl.kinds` of another package, and
-`analyses.jobs.kinds` derives its `Kind` from that class.
+The tables below name each kind's class as ``module:name``, which is imported when it is needed. Other packages add
+theirs through the entry point `fabric_fl.kinds`. An analysis is listed by its own class, from which its `ModelKind`
+is derived.
 
 A task's creator may name a kind that is not listed. Its task file then names the files of its model, and every
 organisation takes part from a program, with a trainer that knows the kind.
@@ -12,138 +11,21 @@ organisation takes part from a program, with a trainer that knows the kind.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator, Mapping, MutableMapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
-from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
-from fabric_fl.plugins import AddedKindError, load_plugin, require_package
+from fabric_fl.learning.model_kind import Export, ModelKind
+from fabric_fl.learning.named_kind import Kind
+from fabric_fl.plugins import AddedKindError, import_object, load_plugin, require_package
 
 if TYPE_CHECKING:
     from fabric_fl.learning.trainer import Trainer
     from fl_chaincode.records import Round, Task
 
 logger = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True)
-class Export:
-    """An export format for models.
-
-    Attributes:
-        write: Called as `write(place, task, number, model, state)`; returns the path of what it has written.
-        suffix: File name extension; "" if a folder is written.
-        state: Whether `write` needs the server optimizer's state. Otherwise it is not fetched, and `write` gets None.
-        code: Whether `write` imports code that the task names, which the user has to allow.
-    """
-
-    write: str
-    suffix: str = ""
-    state: bool = False
-    code: bool = False
-
-
-@dataclass(frozen=True)
-class Kind:
-    """The registry entry of a kind of model, such as `keras`: its properties, and the code that implements it.
-
-    Code is named by its import path, ``module:name``; "" means that the kind has no such code.
-
-    Attributes:
-        trainers: Trainer classes, called as `trainer(data, holdout, reading=…)`. The first whose library is installed
-            is used.
-        own_code: Called as `own_code(task, site, data, holdout, options)` with the arguments of `train`; returns the
-            trainer that calls the organisation's own code. Empty if the task describes the training.
-        adapter: Called as `adapter(trainer, private)` with the organisation's trainer and its private folder; returns
-            the trainer to use instead. Empty if the organisation's trainer is used directly.
-        describe: Called with a `ModelRequest`; returns the `ModelDescription`. Empty if task files name model files.
-        architecture: Called as `architecture(text)` with the file that a task file names; returns the text for the
-            ledger, or rejects one that no trainer would build. Empty if any text is accepted.
-        fields: The fields under `model` in a task file besides `kind`, each with a line of help.
-        task: Fields of a task that the kind fixes, so that task files omit them.
-        everybody: Whether all trainers take part in each round.
-        holds_out: Whether records are held out for scoring. Otherwise all records are used for training.
-        metrics: Whether its trainers compute the metrics of `metrics.py`.
-        optimizers: Names of the optimizers that its trainers support. Empty if custom loops may support others.
-        losses: Names of the losses that a task file may choose. Empty if any is accepted.
-        continues: Whether another task may continue from its newest model.
-        outputs: Called as `outputs(task, model, terms, table)`; returns the predictions for the table's records, as
-            arrays `[n]` by name. Empty if the model makes no predictions for single records.
-        needs: Called as `needs(task)`; returns the columns in which a record must have a value for a prediction. Empty
-            if the schema decides that.
-        reads: Called as `reads(task)`; returns the columns that the model reads for a prediction. Empty if it reads
-            all.
-        keras: Called as `keras(model_spec, model)`; returns an equivalent `tf.keras.Model`.
-        exports: Export formats by name.
-        results: Called as `results(task, model)`; returns the tables that `fabric-fl results` shows.
-        module: Called as `module(task, model)` with the task's record; returns the model in its own library.
-        arrays: Called as `arrays(task, model, x)`; returns the model's outputs for an array of features.
-        counts: Version of the rule that protects the counts of records which organisations send before a task: 1
-            reports small counts as 0, and 2 rounds randomly to multiples of three.
-        role: Called as `role(job, masked_role)`; returns the `CustomRole` that acts in place of the trainer's role.
-        pieces: Called as `pieces(task, round)`; returns further inputs for aggregation and replay: by organisation, the
-            size of each secret share in its update.
-        is_planned: Called as `is_planned(task, options, spec)` before an organisation joins a task; returns whether the
-            task's model has the options in its analysis plan. Without it, only the kinds are compared.
-        follow_up: Called as `follow_up(organisation, task, options)` when a task with an analysis plan has ended; takes
-            part in the further tasks of that plan.
-        review: Called as `review(model, spec, place)` before a task is created; yields notes for its creator.
-        options: Called as `options(kind, fields, spec)`; raises `KindOptionError` if the fields do not fit the schema.
-        again: Called as `again(task, trainers)`; returns the `ModelDescription` of the same analysis for new records.
-        analysis: Called as `analysis(kind, architecture, spec)`; returns the `Analysis` that describes a task, or None.
-        replay: Called as `replay(task, before, after)` in an audit; returns why a round's model cannot follow from the
-            one before it, or "".
-    """
-
-    trainers: tuple[str, ...] = ()
-    adapter: str = ""
-    describe: str = ""
-    architecture: str = ""
-    fields: Mapping[str, str] = field(default_factory=dict)
-    task: Mapping[str, Any] = field(default_factory=dict)
-    everybody: bool = False
-    holds_out: bool = True
-    metrics: bool = False
-    optimizers: str = ""
-    losses: str = ""
-    continues: bool = True
-    outputs: str = ""
-    needs: str = ""
-    reads: str = ""
-    keras: str = ""
-    exports: Mapping[str, Export] = field(default_factory=dict)
-    results: str = ""
-    counts: int = 1
-    module: str = ""
-    arrays: str = ""
-    role: str = ""
-    pieces: str = ""
-    is_planned: str = ""
-    follow_up: str = "fabric_fl.analyses.jobs.curves:take_part_in_curves"
-    review: str = ""
-    options: str = ""
-    again: str = ""
-    analysis: str = ""
-    replay: str = ""
-    own_code: str = ""
-
-    @property
-    def is_analysis(self) -> bool:
-        """Whether the result is a table of statistics, with no held-out records to measure a loss on."""
-        return bool(self.results) and not self.holds_out
-
-    answers = is_analysis  # Released programs use this name.
-
-    def fixed(self, trainers: int) -> dict[str, Any]:
-        """Return the fields of a task specification that this kind of model dictates, and the creator cannot choose.
-
-        If the kind needs every organisation in each round, the result sets `k` (trainers selected per round) and
-        `min_updates` to `trainers`, the number of trainers.
-        """
-        return {**({"k": trainers, "min_updates": trainers} if self.everybody else {}), **self.task}
 
 
 SUMS: Mapping[str, Any] = {
@@ -154,8 +36,6 @@ SUMS: Mapping[str, Any] = {
 }
 """Fixed fields of a task that only sums: all updates have equal weight, and the next model is their mean."""
 
-_HIDDEN = {"hidden": "the number of hidden units, or 0 for none; by default 16, and 0 with `privacy`"}
-_KERAS = Export("fabric_fl.learning.models.export:save_keras", ".keras")
 FILE_EXPORT = {"file": Export("fabric_fl.learning.models.model_file:save_model", ".flmodel")}
 """The export for `SavedModel.load`, offered by every kind that predicts for single records."""
 
@@ -168,6 +48,20 @@ MASKED_SUMS: Mapping[str, Any] = {
 """Fixed fields of a task that sums exact totals. It is always masked, because totals reveal more than weights do."""
 
 XGBOOST_EXPORT = {"xgboost": Export("fabric_fl.analyses.jobs.model_kind:save_xgboost", ".json")}
+
+MODELS: Mapping[str, str] = {
+    "keras": "fabric_fl.learning.models.kinds:KerasKind",
+    "numpy-mlp": "fabric_fl.learning.models.kinds:MlpKind",
+    "torch": "fabric_fl.learning.models.kinds:TorchKind",
+    "weights": "fabric_fl.learning.models.kinds:WeightsKind",
+}
+"""The `ModelKind` of each kind that organisations train."""
+
+AUXILIARY: Mapping[str, str] = {
+    "counts": "fabric_fl.analyses.jobs.auxiliary_kinds:CountsKind",
+    "worth": "fabric_fl.analyses.jobs.auxiliary_kinds:BenefitKind",
+}
+"""The `ModelKind` of the tasks before and after a task on tables."""
 
 STUDIES: Mapping[str, str] = {
     "linear": "fabric_fl.analyses.kinds.regressions:Linear",
@@ -186,23 +80,27 @@ LINKED: Mapping[str, str] = {
 }
 """The `Analysis` of each kind whose columns come from different organisations."""
 
+POLICY_TRAINER = "fabric_fl.tabular.offline_rl.fitted_q:LogTrainer"
+"""The trainer of a task that learns a decision rule from logs, whatever the kind of its network."""
+
 _KIND_OF_ANALYSIS = "fabric_fl.analyses.jobs.kinds:kind_of_analysis"
 
 
-class _Kinds(MutableMapping[str, Kind]):
-    """The registry's mapping from names to kinds of model. A statistical analysis is imported on first access."""
+class _Kinds(MutableMapping[str, ModelKind]):
+    """A mapping from names to kinds of model, which imports a built-in kind on first access."""
 
-    def __init__(self, others: Mapping[str, Kind], analyses: Iterable[str]) -> None:
-        self._known: dict[str, Kind | None] = {**others, **dict.fromkeys(analyses)}
+    def __init__(self, names: Iterable[str]) -> None:
+        self._known: dict[str, ModelKind | None] = dict.fromkeys(names)
 
-    def __getitem__(self, name: str) -> Kind:
+    def __getitem__(self, name: str) -> ModelKind:
         known = self._known[name]
         if known is None:
-            known = self._known[name] = import_object(_KIND_OF_ANALYSIS)(name)
+            path = MODELS.get(name) or AUXILIARY.get(name)
+            known = self._known[name] = import_object(path)() if path else import_object(_KIND_OF_ANALYSIS)(name)
         return known
 
-    def __setitem__(self, name: str, kind: Kind) -> None:
-        self._known[name] = kind
+    def __setitem__(self, name: str, kind: ModelKind | Kind) -> None:
+        self._known[name] = kind.as_model_kind() if isinstance(kind, Kind) else kind
 
     def __delitem__(self, name: str) -> None:
         del self._known[name]
@@ -217,91 +115,13 @@ class _Kinds(MutableMapping[str, Kind]):
         return len(self._known)
 
 
-_BUILT_IN_KINDS: Mapping[str, Kind] = {
-    "keras": Kind(
-        trainers=("fabric_fl.learning.tff.trainer:TFFTrainer", "fabric_fl.learning.keras.trainer:KerasTrainer"),
-        describe="fabric_fl.learning.models.defaults:describe_requested",
-        architecture="fabric_fl.learning.keras.convert:task_architecture",
-        fields=_HIDDEN,
-        metrics=True,
-        optimizers="fabric_fl.learning.tff.model:OPTIMIZERS",
-        losses="fabric_fl.learning.tff.model:LOSSES",
-        outputs="fabric_fl.learning.models.prediction:keras_outputs",
-        keras="fabric_fl.learning.models.export:network_of_keras",
-        module="fabric_fl.learning.models.export:keras_module",
-        arrays="fabric_fl.learning.models.prediction:keras_arrays",
-        exports=FILE_EXPORT
-        | {"keras": _KERAS, "tff": Export("fabric_fl.learning.models.tff_checkpoint:save_program_state", state=True)},
-    ),
-    "numpy-mlp": Kind(
-        trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),
-        describe="fabric_fl.learning.models.defaults:describe_requested",
-        fields=_HIDDEN,
-        metrics=True,
-        optimizers="fabric_fl.learning.numpy_trainer:OPTIMIZERS",
-        losses="fabric_fl.learning.numpy_trainer:LOSSES",
-        outputs="fabric_fl.learning.models.prediction:mlp_outputs",
-        keras="fabric_fl.learning.models.export:network_of_mlp",
-        arrays="fabric_fl.learning.numpy_trainer:probabilities",
-        exports=FILE_EXPORT | {"keras": _KERAS},
-    ),
-    "torch": Kind(
-        trainers=("fabric_fl.learning.torch.trainer:TorchTrainer",),
-        describe="fabric_fl.learning.torch.model:describe_requested",
-        fields={
-            "factory": "the function that builds the module, `package.module:name`; each organisation must allow it",
-            "args": "the factory's arguments: numbers and words",
-            "input": "the shape of one example; not needed with `data`",
-            "loss": "the name of a Keras loss, such as `sparse_categorical_crossentropy_from_logits`, or `own`",
-            "trained": "patterns of the names of trained parameters; by default all",
-            "classes": "names of the classes, in the order of their numbers: `[normal, pneumonia]`",
-            "lora": "adapters instead of whole layers: `{r: 8, target_modules: [q_proj]}`",
-        },
-        metrics=True,
-        outputs="fabric_fl.learning.models.prediction:torch_outputs",
-        module="fabric_fl.learning.torch.model:committed_module",
-        arrays="fabric_fl.learning.torch.model:module_outputs",
-        exports=FILE_EXPORT
-        | {
-            "torch": Export("fabric_fl.learning.torch.export:save_state", ".safetensors", code=True),
-            "onnx": Export("fabric_fl.learning.torch.export:save_onnx", ".onnx", code=True),
-        },
-    ),
-    "weights": Kind(
-        own_code="fabric_fl.learning.own_code.factory:own_code_trainer",
-        module="fabric_fl.learning.own_code.models:arrays_by_name",
-        exports={"arrays": Export("fabric_fl.learning.own_code.models:save_arrays", ".safetensors")},
-    ),
-    "counts": Kind(
-        trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),  # has the table, and needs no TensorFlow
-        adapter="fabric_fl.tabular.counts_task:CountsTrainer",
-        analysis="fabric_fl.analyses.registry:planned_analysis",
-        task={
-            **SUMS,
-            "rounds": 1,
-            "quantisation": {"f": 10, "bound": 1 << 30},  # so that one element can hold a count of 2^20 rows
-            "scoring": {"rule": "none"},
-            "budget": 0,
-        },
-        everybody=True,
-        continues=False,
-    ),
-    "worth": Kind(
-        trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),
-        adapter="fabric_fl.tabular.benefit.task:BenefitTrainer",
-        task={**MASKED_SUMS, "rounds": 1, "budget": 0},
-        everybody=True,
-        holds_out=False,
-        continues=False,
-        results="fabric_fl.tabular.benefit.task:benefit_report",
-    ),
-}
-"""The built-in kinds that are not analyses."""
+KINDS: MutableMapping[str, ModelKind] = _Kinds([*MODELS, *AUXILIARY, *STUDIES])
 
-KINDS: MutableMapping[str, Kind] = _Kinds(_BUILT_IN_KINDS, STUDIES)
-
-CROSSED: Mapping[str, Kind] = _Kinds({}, LINKED)
+CROSSED: Mapping[str, ModelKind] = _Kinds(LINKED)
 """The kinds that replace `linear` and `logistic` in a linked analysis (vertical federated learning)."""
+
+UNKNOWN = ModelKind()
+"""Stands for a kind that neither the registry nor an installed package has. It offers nothing."""
 
 _MISSING = {
     "trainers": (
@@ -317,6 +137,7 @@ _MISSING = {
         "it is not a network that Keras can build",
         "Take the weights as they are: `fabric-fl models fetch TASK --out FILE` writes them as safetensors.",
     ),
+    "arrays": ("it does not predict from arrays", "Predict for a table, or export the model."),
     "results": ("it has no tables of results", "`fabric-fl round list TASK` shows the metrics of its models."),
 }
 _OWN_CODE = (
@@ -325,8 +146,8 @@ _OWN_CODE = (
 )
 
 
-def kind_of(name: str) -> Kind:
-    """Return a kind's registry entry, or an empty `Kind` if neither the registry nor an installed package has it."""
+def kind_of(name: str) -> ModelKind:
+    """Return the kind of model with this name, or `UNKNOWN`."""
     if name in KINDS:
         return KINDS[name]
     if name in CROSSED:
@@ -335,16 +156,15 @@ def kind_of(name: str) -> Kind:
         added = load_plugin(name)
     except AddedKindError as error:  # `require_kind` refuses what needs it; a page of all tasks goes on without it
         logger.warning("%s", error.message)
-        return Kind()
-    return (None if added is None else _added_kind(name, added.target)) or Kind()
+        return UNKNOWN
+    return (None if added is None else _added_kind(name, added.target)) or UNKNOWN
 
 
-def _added_kind(name: str, made: Any) -> Kind | None:
-    """Convert the object that a plug-in package registers to a `Kind`, the registry's entry for a type of model.
-
-    A `Kind` is returned as it is, a statistical analysis is wrapped in one, and anything else gives None.
-    """
-    return made if isinstance(made, Kind) else import_object(_KIND_OF_ANALYSIS)(name, made)
+def _added_kind(name: str, made: Any) -> ModelKind | None:
+    """Return the kind of model for the object that a plug-in package registers; None if it describes none."""
+    if isinstance(made, type) and issubclass(made, ModelKind):
+        return made()
+    return made.as_model_kind() if isinstance(made, Kind) else import_object(_KIND_OF_ANALYSIS)(name, made)
 
 
 def require_kind(name: str, architecture: str = "") -> None:
@@ -362,31 +182,25 @@ def require_kind(name: str, architecture: str = "") -> None:
     added = require_package(name, architecture)
     if added is not None and _added_kind(name, added.target) is None:
         raise AddedKindError(
-            f"the package {added.package} adds the kind {name}, which is neither a Study nor a Kind",
-            remedy="Tell the package's author: `fabric-fl docs own-studies` shows what the entry point must name.",
+            f"the package {added.package} adds the kind {name}, which is neither a Study nor a ModelKind",
+            remedy="Tell the package's author: `fabric-fl docs own-kinds` shows what the entry point must name.",
         )
 
 
-def import_object(text: str) -> Any:
-    """Import what ``module:name`` names."""
-    module, _, name = text.partition(":")
-    return getattr(import_module(module), name)
-
-
 def part_of(kind: str, part: str, architecture: str = "") -> Any:
-    """Import and return the function that implements a capability, such as prediction, for a kind of model.
+    """Return a method that a kind of model must offer here, such as the one that predicts.
 
     Args:
         kind: Name of the model's kind.
-        part: The attribute of the kind's registry entry (`Kind`) that names the function, such as `outputs`.
+        part: The method's name in `ModelKind`, such as `outputs`.
         architecture: The architecture from the task's record, which names the plug-in's package if there is one.
 
     Raises:
-        ModelError: The kind has no such function (FL-MODEL-KIND).
+        ModelError: The kind has no such method (FL-MODEL-KIND).
         AddedKindError: The kind comes from a plug-in package that is not installed here.
     """
-    if text := getattr(kind_of(kind), part):
-        return import_object(text)
+    if method := getattr(kind_of(kind), part):
+        return method
     require_kind(kind, architecture)
     raise _missing_part_error(kind, part)
 
@@ -403,8 +217,13 @@ def require_optimizer(kind: str, optimizer: str, *, noise: bool = False) -> None
         ModelError: The choice is not supported. The message lists the supported ones (FL-MODEL-OPTION).
     """
     known = kind_of(kind)
-    text = "fabric_fl.learning.privacy.dp_sgd:OPTIMIZERS" if noise and known.trainers else known.optimizers
-    _require_one_of(text, optimizer, f"a model of the kind {kind}{' with noise' if noise else ''} trains with", noise)
+    if noise and known.trainers:
+        from fabric_fl.learning.privacy.dp_sgd import OPTIMIZERS
+
+        _require_one_of(OPTIMIZERS, optimizer, f"a model of the kind {kind} with noise trains with", noise)
+    elif known.optimizers:
+        begins = f"a model of the kind {kind}{' with noise' if noise else ''} trains with"
+        _require_one_of(known.optimizers(), optimizer, begins, noise)
 
 
 def require_loss(kind: str, loss: str) -> None:
@@ -413,39 +232,37 @@ def require_loss(kind: str, loss: str) -> None:
     Raises:
         ModelError: The choice is not supported. The message lists the supported ones (FL-MODEL-OPTION).
     """
-    _require_one_of(kind_of(kind).losses, loss, f"a model of the kind {kind} has the loss")
+    if losses := kind_of(kind).losses:
+        _require_one_of(losses(), loss, f"a model of the kind {kind} has the loss")
 
 
-def _require_one_of(text: str, name: str, begins: str, everywhere: bool = False) -> None:
-    """Raise ModelError if the optimizer or loss `name` is not one that a kind of model supports.
+def _require_one_of(known: Collection[str], name: str, begins: str, everywhere: bool = False) -> None:
+    """Raise ModelError if the optimizer or loss `name` is not among the `known` ones.
 
-    `text` is the import path (`module:attribute`) of the supported names; if it is empty, any name passes. The message
-    starts with `begins`. Unless `everywhere` is set, it suggests other kinds of model that support the name.
+    The message starts with `begins`. Unless `everywhere` is set, it suggests kinds of model that support the name.
     """
-    known: tuple[str, ...] = import_object(text) if text else (name,)
     if name in known:
         return
-    trained = () if everywhere else (other for other in KINDS if other not in STUDIES)
-    tables = {other: (KINDS[other].optimizers, KINDS[other].losses) for other in trained}
-    others = [other for other, lists in tables.items() if any(name in import_object(own) for own in lists if own)]
+    tables = {other: (KINDS[other].optimizers, KINDS[other].losses) for other in (() if everywhere else MODELS)}
+    others = [other for other, lists in tables.items() if any(name in own() for own in lists if own)]
     raise ModelError(
         f"{begins} {' or '.join(known)}, not {name}",
         code="FL-MODEL-OPTION",
-        remedy=f"Choose {'one of these' if len(known) > 1 else known[0]}"
+        remedy=f"Choose {'one of these' if len(known) > 1 else next(iter(known))}"
         + (f", or the kind {' or '.join(others)}, which knows {name}." if others else "."),
     )
 
 
-def require_trainer(name: str) -> Kind:
-    """Return the registry entry of a kind that has a built-in trainer.
+def require_trainer(name: str) -> Sequence[Callable[..., Trainer]]:
+    """Return the trainer classes of a kind of model, the preferred one first.
 
     Raises:
         ModelError: No trainer is known (FL-MODEL-KIND).
     """
-    known = kind_of(name)
-    if not known.trainers:
+    trainers = kind_of(name).trainers
+    if trainers is None:
         raise _missing_part_error(name, "trainers")
-    return known
+    return trainers()
 
 
 def make_trainer(kind: str, data: Any, holdout: Any = None, **options: Any) -> Trainer:
@@ -462,17 +279,12 @@ def make_trainer(kind: str, data: Any, holdout: Any = None, **options: Any) -> T
         ModelError: No trainer is known (FL-MODEL-KIND).
         LearningUnavailableError: The trainer does not run here.
     """
-    known = require_trainer(kind)
-
-    def made(text: str) -> Trainer:
-        trainer: Trainer = import_object(text)(data, holdout if known.holds_out else None, **options)
-        return trainer
-
-    *preferred, last = known.trainers
-    for text in preferred:
+    *preferred, last = require_trainer(kind)
+    holdout = holdout if kind_of(kind).holds_out else None
+    for trainer in preferred:
         with suppress(LearningUnavailableError):
-            return made(text)
-    return made(last)
+            return trainer(data, holdout, **options)
+    return last(data, holdout, **options)
 
 
 def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
@@ -482,10 +294,7 @@ def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
     table instead of training.
     """
     adapter = kind_of(kind).adapter
-    if not adapter:
-        return trainer
-    adapted: Trainer = import_object(adapter)(trainer, private)
-    return adapted
+    return adapter(trainer, private) if adapter else trainer
 
 
 def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
@@ -494,13 +303,13 @@ def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
     Aggregation and audits need these to read the updates of a linked analysis (vertical federated learning). The result
     is empty for other tasks.
     """
-    pieces = kind_of(task.model.kind).pieces
-    return import_object(pieces)(task, round_) if pieces else {}
+    pieces = kind_of(task.model.kind).hooks.pieces
+    return pieces(task, round_) if pieces else {}
 
 
 def export_forms() -> dict[str, Export]:
     """Return the export formats of all built-in kinds, by name."""
-    listed = [*(kind.exports for kind in _BUILT_IN_KINDS.values()), XGBOOST_EXPORT]
+    listed = [*(KINDS[name].exports for name in MODELS), XGBOOST_EXPORT]
     return {name: form for exports in listed for name, form in exports.items()}  # without loading a study
 
 

@@ -12,7 +12,7 @@ from fabric_fl._command_text import command_line
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import called, organisations
 from fabric_fl.ledger.status import Action
-from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, has_rounded_counts, question_name
+from fabric_fl.tasks.taskgroup import BENEFIT, has_rounded_counts, question_name
 from fl_chaincode.records import ADMIT, CANCEL, ON_THE_CHANNEL, Declaration
 
 _AUTOMATIC_ACTIONS = {
@@ -237,7 +237,9 @@ def holds_out(task: Mapping[str, Any]) -> bool:
     A statistical analysis needs none, and neither does the preliminary task that counts the records for an analysis.
     """
     kind = task["model"]["kind"]
-    return not has_rounded_counts(task["id"]) if kind == COUNTS else kind_of(kind).holds_out or kind == BENEFIT
+    return (
+        not has_rounded_counts(task["id"]) if kind_of(kind).is_counting else kind_of(kind).holds_out or kind == BENEFIT
+    )
 
 
 def learns_from_logs(task: Mapping[str, Any]) -> bool:

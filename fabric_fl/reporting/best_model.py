@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fabric_fl.aggregation.millionths import is_capped, metric_values
+from fabric_fl.aggregation.millionths import is_capped, loss_limit, metric_values
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import in_words
@@ -67,14 +67,6 @@ def diverges(board: ScoreBoard) -> bool:
     if is_capped(newest):
         return newest > 0
     return bool(before) and newest > loss_limit(min(before) or 1e-6, _DIVERGENCE_FACTOR)
-
-
-def loss_limit(loss: float, factor: int) -> float:
-    """Return the loss above which a later model is more than `factor` times worse than one with this loss.
-
-    A loss can be negative, as a negative log-likelihood can. It may then rise by as much as a positive one of its size.
-    """
-    return factor * loss if loss >= 0 else loss + (factor - 1) * abs(loss)
 
 
 def _losses(board: ScoreBoard) -> dict[int, float]:

@@ -16,7 +16,6 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.visibility import who_reads
-from fabric_fl.tasks.taskgroup import COUNTS
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Budget, Declaration, Exchange, Opening, Participant, Reveal, Task, Validation
 
@@ -166,7 +165,7 @@ def _computed(task: Task, number: int) -> str:
 
     Depending on the task, they are called tables of counts, sets of sums, or updates of the model.
     """
-    if task.model.kind == COUNTS:
+    if kind_of(task.model.kind).is_counting:
         return _count_phrase(number, "table", "of counts")
     if kind_of(task.model.kind).results:
         return _count_phrase(number, "set", "of sums")

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 
 from fabric_fl._command_text import command_line
 from fabric_fl.aggregation.millionths import metric_values
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.display_names import all_of, called, organisations
 from fabric_fl.ledger.refusals import last_refusals
@@ -35,7 +36,7 @@ from fabric_fl.reporting.actions import (
     start_button,
 )
 from fabric_fl.reporting.series_names import disclosure, next_name, without_button, without_command
-from fabric_fl.tasks.taskgroup import COUNTS, Question, counted_task, name_of
+from fabric_fl.tasks.taskgroup import Question, counted_task, name_of
 from fl_chaincode.records import (
     ABORTED,
     ACTIVE,
@@ -342,7 +343,7 @@ def _uncreated_task_steps(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterat
         if name == counting or name in heads or not head.j:
             continue
         task = ledger.task(counting)
-        if task.model.kind == COUNTS:
+        if kind_of(task.model.kind).is_counting:
             why = f"The initial counts are complete, but {name} itself has not been created yet."
             yield Step(f"create {name}", (task.sponsor,), why, command_line("task", "create", "FILE.yaml"), name)
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.budgets import spent_of
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.budgets import meaning
 from fabric_fl.reporting.visibility import who_reads
-from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts
+from fabric_fl.tasks.taskgroup import has_rounded_counts
 from fl_chaincode.records import ACTIVE, Budget, Declaration, Head, Participant, Task
 
 
@@ -115,7 +116,7 @@ def purpose_report(ledger: FLLedger, purpose: str) -> PurposeReport:
             for msp_id in people
             if msp_id in declared or msp_id in budgets
         ),
-        unbounded=tuple(task.id for task in tasks if task.privacy is None and task.model.kind != COUNTS),
+        unbounded=tuple(task.id for task in tasks if task.privacy is None and not kind_of(task.model.kind).is_counting),
     )
 
 
@@ -129,8 +130,8 @@ def _task_view(task: Task, head: Head, known: MaskedTasks) -> TaskView:
         readers=() if task.masking is not None else task.validators,
         sums=task.groups,
         noise=task.privacy is not None,
-        counts=task.model.kind == COUNTS,
-        threes=task.model.kind == COUNTS and has_rounded_counts(task.id),
+        counts=kind_of(task.model.kind).is_counting,
+        threes=kind_of(task.model.kind).is_counting and has_rounded_counts(task.id),
         reading=who_reads(task, known=known if task in known.tasks else None),
     )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from fabric_fl._text import count_of
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
 from fabric_fl.reporting.validators import quorum_risk
@@ -53,11 +53,11 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         )
     analysis = None
     known = kind_of(task["model"]["kind"])
-    if task.get("data") and known.analysis and known.results:
+    if task.get("data") and known.hooks.analysis and known.results:
         from fabric_fl.reporting.model_quality import terms_of  # It loads numpy, for which `task show` should not wait.
 
         terms = terms_of(task["data"])
-        analysis = terms and import_object(known.analysis)(task["model"]["kind"], task["model"]["architecture"], terms)
+        analysis = terms and known.hooks.analysis(task["model"]["kind"], task["model"]["architecture"], terms)
     if kind_of(task["model"]["kind"]).results:
         work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from the combined totals."]
     if task.get("crossing"):

@@ -7,13 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import LedgerFormatError
 from fabric_fl.ledger.display_names import organisations
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.masking_notice import privacy, reader_clauses
 from fabric_fl.reporting.model_quality import terms_of
-from fabric_fl.tasks.taskgroup import COUNTS
 from fl_chaincode.records import Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
@@ -48,17 +47,15 @@ def _visibility_clauses(task: Task, member: str | None, known: MaskedTasks | Non
     The level says who is needed to read it: `SINGLE` for one member, `TWO` for two colluding members, or `SEVERAL` if
     the sums of several tasks must be compared.
     """
-    counts = task.model.kind == COUNTS
+    counts = kind_of(task.model.kind).is_counting
     if task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):
         single, two = (privacy(task), "") if member is None else reader_clauses(task, member)
         yield SINGLE, single
         if two:
             yield TWO, two
     else:
-        describe, terms = kind_of(task.model.kind).analysis, terms_of(task.data)
-        analysis = (
-            import_object(describe)(task.model.kind, task.model.architecture, terms) if describe and terms else None
-        )
+        describe, terms = kind_of(task.model.kind).hooks.analysis, terms_of(task.data)
+        analysis = describe(task.model.kind, task.model.architecture, terms) if describe and terms else None
         what = "counts" if counts and analysis is None else "totals"
         yield SINGLE, f"members read only the combined {what} of " + organisations(task.trainers)
         yield from ((SINGLE, clause) for clause in (analysis.reveals() if analysis else ()))

@@ -9,7 +9,7 @@ from typing import Any
 from fabric_fl.learning import Trainer, TrainingTask, allowing
 from fabric_fl.learning.import_allowlist import allowed_factories
 from fabric_fl.learning.models.model_file import SavedModel
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.models import CommittedModel
@@ -33,11 +33,11 @@ def module_builder(task: Task, trainer: Trainer, brought: Any = None) -> Callabl
     def build(model: CommittedModel) -> Any:
         with allowing(*factories):
             if brought is not None:
-                return import_object(kind_of(kind).module)(task, model.weights, deepcopy(brought))
+                return part_of(kind, "module")(task, model.weights, deepcopy(brought))
             if of_trainer is not None:
                 return of_trainer(TrainingTask.from_spec(task), model.weights)
-            if kind_of(kind).module:
-                return import_object(kind_of(kind).module)(task, model.weights)
+            if module := kind_of(kind).module:
+                return module(task, model.weights)
             return SavedModel(task, model.number, model.weights)
 
     return build

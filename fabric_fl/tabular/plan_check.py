@@ -8,10 +8,10 @@ from typing import Any
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import date_in_words, organisations
-from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, CURVES, counted_task, follows_result, name_of
+from fabric_fl.tasks.taskgroup import BENEFIT, CURVES, counted_task, follows_result, name_of
 from fl_chaincode.records import Task
 
 
@@ -91,7 +91,7 @@ def _changes(terms: DataSpec, before: Plan | None, task: Task, agreed: Task | No
         yield f"the plan now has another {', '.join(name for name in {**old, **new} if old.get(name) != new.get(name))}"
     if agreed is not None and sorted(task.trainers) != sorted(agreed.trainers):
         yield "now take part " + organisations(task.trainers)
-    if plan is None or not plan.model or task.model.kind in (COUNTS, BENEFIT):
+    if plan is None or not plan.model or kind_of(task.model.kind).is_counting or task.model.kind == BENEFIT:
         return
     model = plan.model if name_of(task) == task.id else {"kind": CURVES, **plan.curves}
     if not _is_planned(model, task, terms):
@@ -103,6 +103,6 @@ def _is_planned(model: Mapping[str, Any], task: Task, terms: DataSpec) -> bool:
     kind = str(model.get("kind"))
     if kind != task.model.kind.removeprefix("crossed-"):
         return False
-    is_planned = kind_of(task.model.kind).is_planned
+    is_planned = kind_of(task.model.kind).hooks.is_planned
     options = {name: value for name, value in model.items() if name != "kind"}
-    return not is_planned or bool(import_object(is_planned)(task, options, terms))
+    return not is_planned or bool(is_planned(task, options, terms))

@@ -5,11 +5,12 @@ The new task may have other trainers.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Any
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Task
 from fl_chaincode.specification import narrow_bits
@@ -41,8 +42,8 @@ def next_task(
         FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be continued
             (FL-MODEL-KIND).
     """
-    if kind_of(task.model.kind).again and task.adds_up and task.crossing is None:
-        return _repeat_analysis(task, name, without, including)
+    if (again := kind_of(task.model.kind).hooks.again) and task.adds_up and task.crossing is None:
+        return _repeat_analysis(task, again, name, without, including)
     if not kind_of(task.model.kind).continues:
         raise FabricFLError(
             f"a model of the kind {task.model.kind} depends on the organisations that took part, so it cannot "
@@ -85,7 +86,13 @@ def next_task(
     return TaskDraft(spec, newest)
 
 
-def _repeat_analysis(task: Task, name: str, without: Collection[str], including: Collection[str]) -> TaskDraft:
+def _repeat_analysis(
+    task: Task,
+    again: Callable[[Task, int], ModelDescription],
+    name: str,
+    without: Collection[str],
+    including: Collection[str],
+) -> TaskDraft:
     """Draft a task that repeats a statistical analysis after the organisations have added new patients.
 
     The new task starts from an unfitted model, and keeps the earlier task's schema and preliminary record counts.
@@ -98,7 +105,7 @@ def _repeat_analysis(task: Task, name: str, without: Collection[str], including:
             code="FL-TASK-FEW",
             remedy="Name others: --with ORG.",
         )
-    model, blob = import_object(kind_of(task.model.kind).again)(task, len(trainers)).encoded()
+    model, blob = again(task, len(trainers)).encoded()
     spec: dict[str, Any] = task.to_json()
     spec |= {
         "id": name,

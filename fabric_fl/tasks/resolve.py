@@ -13,11 +13,11 @@ from typing import Any
 from fabric_fl.data import DataSpec
 from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError
-from fabric_fl.tasks.taskgroup import COUNTS, Question
+from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode import canonical
 from fl_chaincode.errors import FLError
@@ -92,8 +92,8 @@ def with_original_version(draft: TaskDraft, existing: Task | None) -> TaskDraft:
         or (existing.model.kind, existing.data) != (request.kind, draft.spec.get("data"))
     ):
         return draft
-    has_options = kind_of(request.kind).is_planned
-    if not has_options or not import_object(has_options)(existing, request.fields, request.terms):
+    has_options = kind_of(request.kind).hooks.is_planned
+    if not has_options or request.terms is None or not has_options(existing, request.fields, request.terms):
         return draft
     model = draft.spec["model"] | {"architecture": existing.model.architecture}
     return replace(draft, spec=draft.spec | {"model": model})
@@ -125,7 +125,7 @@ def _with_original_defaults(spec: dict[str, Any], existing: Task, defaults: froz
         return spec
     record = existing.to_json()
     others = wanted.keys() - defaults - {"id", "sponsor", "model", "data"}
-    compared = {"trainers"} if existing.model.kind == COUNTS else others
+    compared = {"trainers"} if kind_of(existing.model.kind).is_counting else others
     if any(wanted.get(name) != record.get(name) for name in compared):
         return spec
     kept = {name: record[name] for name in defaults if name in record}

@@ -26,9 +26,9 @@ from fabric_fl.learning.registry import (
     CROSSED,
     KINDS,
     STUDIES,
-    Kind,
-    import_object,
+    UNKNOWN,
     kind_of,
+    part_of,
     require_kind,
     require_loss,
 )
@@ -101,7 +101,7 @@ class TaskDraft:
         if self.request is None:
             return replace(self, spec=spec)
         request = replace(self.request, terms=terms)
-        described = import_object(kind_of(request.kind).describe)(request)
+        described = part_of(request.kind, "describe")(request)
         model, initial = described.encoded()
         return replace(self, spec={**spec, **described.task, "model": model}, initial=initial, request=request)
 
@@ -279,8 +279,8 @@ def _review_model(
 ) -> tuple[str, ...]:
     """Reject a model that does not suit the task's schema, plan or policy, and return warnings about it."""
     notes: tuple[str, ...] = ()
-    if terms is not None and (review := kind_of(model["kind"]).review):
-        notes = (*notes, *import_object(review)(model, terms, fields.get("plan", model_field)))
+    if terms is not None and (review := kind_of(model["kind"]).hooks.review):
+        notes = (*notes, *review(model, terms, fields.get("plan", model_field)))
     if terms is not None and terms.plan is not None and terms.plan.impossible and model["kind"] not in STUDIES:
         raise fields["plan"].error(f"a task of the kind {model['kind']} cannot exclude people: leave out `impossible`")
     if terms is not None and terms.policy is not None:
@@ -442,11 +442,11 @@ def _read_model(
         own_fields = {name: fields[name] for name in fields if name != "kind"}
         request = ModelRequest(kind, own_fields, terms, trainers, private)
         try:
-            described = import_object(known.describe)(request)
+            described = known.describe(request)
         except KindOptionError as error:
             raise given.error(error.message) from error
         return *described.encoded(), request, described.task
-    if "kind" in names and known == Kind() and not set(names) & set(_FILES):
+    if "kind" in names and known is UNKNOWN and not set(names) & set(_FILES):
         require_kind(kind)
         made = ", ".join(name for name, entry in KINDS.items() if entry.describe)
         raise given.error(
@@ -462,7 +462,7 @@ def _read_model(
     architecture = _read_referenced_text(model["architecture"], path)
     if known.architecture:
         with _errors_at(model["architecture"]):
-            architecture = import_object(known.architecture)(architecture)
+            architecture = known.architecture(architecture)
     with _errors_at(model["loss"]):
         require_loss(kind, model["loss"].string(r".+", "the name of a loss"))
     files = {"architecture": architecture, "initial": digest(initial), "size": len(initial)}
@@ -496,9 +496,9 @@ def _with_plan(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
     plan = plan_of(place.without("model"))
     if plan.about and plan.about not in (column.name for column in terms.schema.features):
         raise place.error(f"`about` names {plan.about!r}, which is not a column that predicts the target")
-    if plan.curves:
+    if plan.curves and (check := kind_of(CURVES).hooks.options):
         try:
-            import_object(kind_of(CURVES).options)(CURVES, {"organisations": 1, **plan.curves}, terms)
+            check(CURVES, {"organisations": 1, **plan.curves}, terms)
         except KindOptionError as error:
             raise place.error(f"`curves`: {error.message}") from error
     return replace(terms, plan=replace(plan, model=model.json()))

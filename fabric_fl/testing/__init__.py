@@ -12,14 +12,19 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from fabric_fl.testing.libraries import check_library
+from fabric_fl._lazy import loader
 from hlf import testing
 from hlf.clientfiles import write_participant_file
 from hlf.testing import DEVNET, NetworkError
 
-__all__ = ["ALL_ROLES", "DEVNET", "FL_CHAINCODE", "Network", "NetworkError", "check_library"]
+if TYPE_CHECKING:
+    from fabric_fl.testing.kinds import check_kind
+    from fabric_fl.testing.libraries import check_library
+
+__all__ = ["ALL_ROLES", "DEVNET", "FL_CHAINCODE", "Network", "NetworkError", "check_kind", "check_library"]
+__getattr__ = loader(__name__, {"check_kind": "kinds", "check_library": "libraries"})
 
 FL_CHAINCODE = (sys.executable, "-m", "fl_chaincode")
 ALL_ROLES = {"fl.roles": "trainer,validator,coordinator,auditor,admin"}

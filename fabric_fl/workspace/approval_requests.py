@@ -12,13 +12,14 @@ from typing import TYPE_CHECKING
 from fabric_fl._command_text import command_line
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.formats.sniff import holds_arrays
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.display_names import distinct, listed
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.withdrawal_text import REFUSED
 from fabric_fl.tabular.plan_check import require_plan
-from fabric_fl.tasks.taskgroup import COUNTS, Question, name_of
+from fabric_fl.tasks.taskgroup import Question, name_of
 from fabric_fl.workspace.approval_text import ApprovalDigests, statement
 from fabric_fl.workspace.approvals import (
     Answer,
@@ -282,7 +283,7 @@ def _joined_questions(ledger: FLLedger, me: str, question: str) -> list[str]:
     mine = {"participant": me}
     joined = {record.task for record in ledger.records(Join, mine)}
     joined |= {record.task for record in ledger.records(Masking, mine)}
-    others = [task for task in ledger.tasks() if task.id in joined and task.model.kind != COUNTS]
+    others = [task for task in ledger.tasks() if task.id in joined and not kind_of(task.model.kind).is_counting]
     return [*dict.fromkeys(_question_title(task) for task in others if name_of(task) != question)]
 
 

@@ -25,7 +25,7 @@ from fabric_fl.reporting.linked_notice import ANY_TWO
 from fabric_fl.reporting.task_text import sentences, thousands
 from fabric_fl.reporting.visibility import SEVERAL, SINGLE, TWO, who_learns
 from fabric_fl.tasks.declarations import plain_digest
-from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts, name_of
+from fabric_fl.tasks.taskgroup import has_rounded_counts, name_of
 from fabric_fl.workspace.disclosure_preview import DisclosurePreview
 from fabric_fl.workspace.dry_run import planned_kind
 from fl_chaincode.records import Task
@@ -257,7 +257,7 @@ def _plan_sentences(task: Task, sponsor: str) -> Iterator[str]:
             yield _capitalise_and_add_full_stop(curves_clause(terms, terms.plan))
         if terms.plan.message:
             yield f"Message from {sponsor}: {terms.plan.message}"
-    if terms is not None and task.model.kind == COUNTS:
+    if terms is not None and kind_of(task.model.kind).is_counting:
         columns = listed([column.name for column in terms.schema.columns])
         yield f"First, each organisation counts once how the values of {columns} are spread."
         return
@@ -288,21 +288,22 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
     if task.crossing is not None:
         yield from _sentences_on_linked_data_sent(preview)
         return
+    is_counting = kind_of(task.model.kind).is_counting
     if preview is not None and preview.counts:
         protection = (
             "Each count is rounded to a multiple of three"
-            if has_rounded_counts(task.id if task.model.kind == COUNTS else DataSpec.from_text(task.data or "").counted)
+            if has_rounded_counts(task.id if is_counting else DataSpec.from_text(task.data or "").counted)
             else f"Each count is 0, or at least {preview.schema.least}"
         )
         when = "Already sent" if preview.sent_before else "Once"
         first = preview.schema.columns[0].name
         yield f"{when}: counts, such as how many of your records have a value in {first}. {protection}."
-    elif task.model.kind == COUNTS:  # The counts are of a log, or of the organisation's devices.
+    elif is_counting:  # The counts are of a log, or of the organisation's devices.
         first = DataSpec.from_text(task.data or "").schema.columns[0].name
         yield f"Once: counts, such as how many of your records have a value in {first}."
-    if task.model.kind == COUNTS and _is_analysis(task):
+    if is_counting and _is_analysis(task):
         yield f"After that, in each round until the result is available: {_totals_phrase(task)}."
-    elif task.model.kind == COUNTS:
+    elif is_counting:
         yield "Nothing else. The model that follows needs a separate approval."
     elif kind_of(task.model.kind).results:
         yield f"In each round: {_totals_phrase(task)}."
@@ -315,7 +316,7 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
             "reason and how many of those had the outcome."
         )
         yield "Depending on the question, also: risks or survival curves by group, and how well the model predicts."
-    holds_out = (task.model.kind != COUNTS or _is_analysis(task)) and kind_of(planned_kind(task)).holds_out
+    holds_out = (not is_counting or _is_analysis(task)) and kind_of(planned_kind(task)).holds_out
     if holds_out and task.masking is not None and preview is not None and preview.held_out:
         yield "After the last model: its errors on your held-out records, and those of your own model."
     if task.masking is not None:
@@ -328,7 +329,7 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
             "Your organisation's own code computes the update, so fabric-fl cannot see which records it uses. It does "
             "not check that this task and another differ in at least ten of them."
         )
-    is_measured = task.model.kind != COUNTS and (task.scoring.rule != "none" or task.worst is not None)
+    is_measured = not is_counting and (task.scoring.rule != "none" or task.worst is not None)
     if holds_out and is_measured and member in task.validators and (preview is None or preview.held_out):
         yield "As a validator, unmasked: how well each model does on your held-out records, and how many these are."
     if task.privacy is not None:
@@ -357,7 +358,8 @@ def _totals_phrase(task: Task) -> str:
 
 def _what_members_learn(task: Task, preview: DisclosurePreview | None) -> Iterator[str]:
     """Yield sentences for an approver about what every member of the consortium learns from a task."""
-    if task.model.kind == COUNTS:
+    is_counting = kind_of(task.model.kind).is_counting
+    if is_counting:
         yield "How the values of each column are spread among the records of all who take part."
     if task.crossing is not None:
         yield "The result, and how many people the tables have in common."
@@ -367,9 +369,9 @@ def _what_members_learn(task: Task, preview: DisclosurePreview | None) -> Iterat
             "How many people in all organisations share a combination of properties. This can be very few people, or "
             "one."
         )
-    elif task.model.kind != COUNTS:
+    elif not is_counting:
         yield "The common model, after each round."
-    if not _is_analysis(task) and task.model.kind != COUNTS:  # each update is weighted by this number
+    if not _is_analysis(task) and not is_counting:  # each update is weighted by this number
         yield "That you take part, and with how many records."
     if task.purpose is not None and preview is not None:
         yield f"That this table may be used for {task.purpose}, and how many records it has. This is declared now."

@@ -21,7 +21,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import capitalised, listed
 from fabric_fl.tabular.counts_task import counts_folder, counts_to_send, version_of
 from fabric_fl.tabular.local_table import OwnTable
-from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts, name_of
+from fabric_fl.tasks.taskgroup import has_rounded_counts, name_of
 from fabric_fl.workspace.dry_run import planned_kind, rehearse
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ def preview_disclosure(
         FabricFLError: The table does not match the task's schema, or the organisation could not join with it.
     """
     schema, private = terms.schema, settings.private
-    is_counting, planned = task.model.kind == COUNTS, kind_of(planned_kind(task))
+    is_counting, planned = kind_of(task.model.kind).is_counting, kind_of(planned_kind(task))
     table = OwnTable(file, holdout if planned.holds_out else None, reading)
     table.rules = OwnRules(settings.least, settings.alone, settings.copies)
     table.memory = HoldoutMemory(private)

@@ -30,7 +30,7 @@ def planned_kind(task: Task) -> str:
     A preliminary task only collects column histograms, and its analysis plan names the main task's kind. If it has no
     plan, or the plan names no kind, the preliminary task's own kind is returned.
     """
-    plan = DataSpec.from_text(task.data).plan if task.data and task.model.kind == COUNTS else None
+    plan = DataSpec.from_text(task.data).plan if task.data and kind_of(task.model.kind).is_counting else None
     return task.model.kind if plan is None else str(plan.model.get("kind", COUNTS))
 
 
@@ -70,7 +70,7 @@ def _tasks_to_rehearse(task: Task, terms: DataSpec, counts: Counts) -> Iterator[
     name, kind, plan = name_of(task), planned_kind(task), terms.plan
     if not kind_of(kind).results:
         return
-    is_counted = task.model.kind != COUNTS and (terms.counts is not None or plan is None)
+    is_counted = not kind_of(task.model.kind).is_counting and (terms.counts is not None or plan is None)
     if is_counted:
         yield task
     else:

@@ -29,6 +29,7 @@ DOCUMENTED = re.compile(
 # What the manual offers to plug-ins in its text, without an import statement.
 OFFERED = (
     ("fabric_fl.learning.registry", "Kind"),
+    ("fabric_fl.learning", "AnalysisHooks"),
     ("fabric_fl.analyses.encoding", "steps"),
     ("fabric_fl.analyses.encoding", "from_steps"),
 )

@@ -101,6 +101,12 @@ def test_the_next_inventory_has_what_authors_of_libraries_use():
     assert {*names, ("fabric_fl.learning", "ModelLibrary")} <= set(inventory.listed())
 
 
+def test_the_next_inventory_has_the_classes_and_the_check_for_kinds():
+    offered = {name for _, name in (*inventory.documented(Path(__file__).parents[2]), *inventory.OFFERED)}
+
+    assert {"Kind", "ModelKind", "ModelRequest", "Export", "AnalysisHooks", "check_kind"} <= offered
+
+
 def test_released_names_outside_the_inventory_still_work():
     """Plug-ins read `KINDS`, and the docstring of `fabric_fl.errors` lists the errors."""
     kinds = importlib.import_module("fabric_fl.learning.kinds").KINDS

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 import sys
 from collections import Counter
@@ -16,6 +17,7 @@ from core_alone import PLUG_INS, TABLE_READERS
 
 ROOT = Path(__file__).parents[2]
 ABOVE = {"audit", "cli", "web", "workspace", "devices", "reporting", "network", "participant", "jobs", "tasks", "sdk"}
+ABOVE |= {"notebook", "testing"}
 # By part, the parts that it never imports.
 FORBIDDEN = {
     "blobs": ABOVE | {"learning", "ledger", "scoring"},
@@ -23,7 +25,7 @@ FORBIDDEN = {
     "ledger": ABOVE | {"aggregation", "blobs", "learning", "scoring"},
     "learning": ABOVE | {"blobs", "ledger", "scoring"},
     "scoring": ABOVE | {"blobs", "ledger"},
-    "jobs": ABOVE - {"reporting", "jobs", "tasks"},
+    "jobs": ABOVE - {"jobs", "tasks"},
     "devices": (ABOVE - {"devices"}) | {"blobs", "ledger", "scoring"},
     "reporting": ABOVE - {"reporting"},
     "tasks": ABOVE - {"reporting", "tasks"},
@@ -31,20 +33,44 @@ FORBIDDEN = {
     "web": {"audit", "cli", "network", "participant", "jobs"},
     "audit": ABOVE - {"audit"},
     "analyses": ABOVE - {"analyses", "jobs", "reporting", "tasks"},
-    "tabular": ABOVE - {"jobs", "reporting", "tasks"},
+    "tabular": (ABOVE - {"jobs", "reporting", "tasks"}) | {"analyses"},
     "data": ABOVE | {"aggregation", "blobs", "learning", "ledger", "scoring"},
 }
 SHARED = "fabric_fl.tasks.taskgroup."  # names the tasks of a question, and imports only the contract
 WITHOUT_FABRIC = ("aggregation", "blobs", "data", "reporting", "learning", "scoring", "tasks")
+REGISTRY = ROOT / "fabric_fl/learning/registry.py"
+PLUG_POINTS = {REGISTRY, ROOT / "fabric_fl/jobs/approval_policy.py"}
+"""The only files whose import paths in strings may point upwards."""
+
+
+@cache
+def import_statements(path: Path) -> tuple[str, ...]:
+    """Return the full name of everything that a file's import statements name, also those inside functions."""
+    names: list[str] = []
+    for node in ast.walk(ast.parse(path.read_text())):
+        if isinstance(node, ast.Import):
+            names += (alias.name for alias in node.names)
+        if isinstance(node, ast.ImportFrom) and node.module:
+            names += (f"{node.module}.{alias.name}" for alias in node.names)
+    return tuple(names)
+
+
+def named_in_strings(path: Path) -> Iterator[str]:
+    """Yield the full name of each module or ``module:name`` of `fabric_fl` that a file names in a string.
+
+    What follows "-m" is started as a separate process, and not imported.
+    """
+    for started, module, name in re.findall(r'("-m",\s*)?"(fabric_fl(?:\.\w+)+)(?::(\w*))?[".{]', path.read_text()):
+        file = ROOT / module.replace(".", "/")
+        if not started and (name or file.is_dir() or file.with_suffix(".py").exists()):
+            yield f"{module}.{name}" if name else module
 
 
 def imported_names(path: Path) -> Iterator[str]:
-    """Yield the full name of everything that a file imports."""
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
-        if isinstance(node, ast.ImportFrom) and node.module:
-            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+    """Yield the full name of everything that a file imports, by a statement or by a path in a string."""
+    yield from import_statements(path)
+    if path not in PLUG_POINTS and path.name != "_moved.py":
+        yield from named_in_strings(path)
 
 
 @cache
@@ -85,6 +111,38 @@ def test_the_core_imports_no_plug_in() -> None:
 
     assert ("runner.py", "fabric_fl.jobs.context.RunOptions") in imported
     assert [(file, name) for file, name in imported if name.startswith(PLUG_INS)] == []
+
+
+@pytest.mark.text
+def test_imports_are_seen_in_functions_and_strings(tmp_path: Path) -> None:
+    path = tmp_path / "low.py"
+    path.write_text("""
+def late(name):
+    from fabric_fl.web import app
+    return import_object("fabric_fl.analyses.report:Report"), import_module(f"fabric_fl.cli.{name}")
+""")
+
+    assert parts(imported_names(path), "fabric_fl") == {"web", "analyses", "cli"}
+
+
+@pytest.mark.text
+def test_each_plug_point_names_only_its_own_plug_ins() -> None:
+    named = {path.name: parts(named_in_strings(path), "fabric_fl") for path in PLUG_POINTS}
+
+    assert named == {"registry.py": {"analyses", "learning", "tabular"}, "approval_policy.py": {"workspace"}}
+
+
+@pytest.mark.text
+def test_the_registry_has_at_most_20_import_paths_and_only_in_its_tables() -> None:
+    code = [node for node in ast.parse(REGISTRY.read_text()).body if isinstance(node, ast.FunctionDef | ast.ClassDef)]
+
+    assert len([*named_in_strings(REGISTRY), *named_in_strings(ROOT / "fabric_fl/analyses/jobs/kinds.py")]) <= 20
+    assert [node.name for node in code if "fabric_fl.analyses" in ast.unparse(node)] == []
+
+
+@pytest.mark.text
+def test_the_trainer_factory_imports_nothing_from_tabular() -> None:
+    assert "tabular" not in parts(imported_names(ROOT / "fabric_fl/learning/factory.py"), "fabric_fl")
 
 
 @pytest.mark.text

@@ -20,7 +20,7 @@ from fabric_fl.data.table import Table
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.models.model_file import can_predict
 from fabric_fl.learning.models.prediction import predict_table, terms_of_records
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import TrainingTask
 
 
@@ -36,7 +36,7 @@ def schema_to_check(task: TrainingTask) -> Schema:
     """Return the schema of a table for validating a task's model: the columns that it reads, and the outcome."""
     schema = DataSpec.from_text(task.data or "").schema
     reads = kind_of(task.kind).reads
-    read = import_object(reads)(task) if reads else [column.name for column in schema.features]
+    read = reads(task) if reads else [column.name for column in schema.features]
     wanted = {*read, schema.target, _time_of(task)}
     return replace(schema, columns=tuple(column for column in schema.columns if column.name in wanted), group=None)
 

@@ -15,8 +15,7 @@ from fabric_fl.analyses.computation import FLOW, Model, Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.registry import analysis_class, analysis_of, new_study, read_study
 from fabric_fl.analyses.report import Report
-from fabric_fl.data import DataSpec, Table
-from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.data import DataSpec
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
 from fabric_fl.learning.registry import STUDIES
@@ -128,22 +127,6 @@ def committed_numbers(model: ModelBlob) -> Model:
             remedy="Ask again when the first round is committed.",
         )
     return numbers
-
-
-def study_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return an analysis's predictions for a table's records, by output name."""
-    return dict(study_of(task).outputs(committed_numbers(model), table))
-
-
-def study_needs(task: TrainingTask) -> tuple[str, ...]:
-    """Return the columns that a record needs for a prediction."""
-    return study_of(task).needed
-
-
-def study_reads(task: TrainingTask) -> tuple[str, ...]:
-    """Return the names of the input columns with which a task's model predicts the outcome of a new record."""
-    study = study_of(task)
-    return tuple(dict.fromkeys((*study.columns_read, *study.needed)))
 
 
 def study_results(task: TrainingTask, model: ModelBlob) -> Report:

@@ -52,10 +52,10 @@ from fabric_fl.analyses.regression.likelihood import (
 )
 from fabric_fl.analyses.regression.stages import symmetric, triangle_size
 from fabric_fl.analyses.report import Report, equals_p, measured, p_value, ratio
-from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 from fabric_fl.analyses.stats.sweep import DEPENDENT, FOLLOWS, MIN_PIVOT, sweep
 from fabric_fl.data.schema import Number
 from fabric_fl.data.table import Table
+from fabric_fl.tabular.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 
 KINDS = (LINEAR, LOGISTIC, POISSON, COX)
 ROUNDS = 25

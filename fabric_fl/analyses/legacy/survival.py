@@ -15,7 +15,6 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import complete, in_large_groups, in_units
 from fabric_fl.analyses.report import Report, equals_p
-from fabric_fl.analyses.stats.distributions import chi_squared_p
 from fabric_fl.analyses.survival.kaplanmeier import (
     Counts,
     Curve,
@@ -28,6 +27,7 @@ from fabric_fl.analyses.survival.kaplanmeier import (
     time_and_groups,
 )
 from fabric_fl.data.table import Table
+from fabric_fl.tabular.distributions import chi_squared_p
 
 KIND = "survival"
 

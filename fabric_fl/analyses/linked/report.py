@@ -19,9 +19,9 @@ from fabric_fl.analyses.linked.regressions import Int64, Products, information_a
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64
 from fabric_fl.analyses.regression.formula import cell, exponential
 from fabric_fl.analyses.report import Report, equals_p, measured, p_value, ratio
-from fabric_fl.analyses.stats.distributions import f_p, normal_p, quantile, t_p
 from fabric_fl.analyses.stats.sweep import FOLLOWS, sweep
 from fabric_fl.data.schema import Number
+from fabric_fl.tabular.distributions import f_p, normal_p, quantile, t_p
 
 BYTES = 8
 """The number of base-256 digits per total in the model."""

@@ -8,12 +8,12 @@ from fabric_fl.analyses.jobs.model_kind import describe_study
 from fabric_fl.blobs import BlobStore
 from fabric_fl.data import DataSpec
 from fabric_fl.learning.models.description import ModelRequest
-from fabric_fl.learning.registry import KINDS
+from fabric_fl.learning.registry import KINDS, kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.tabular.benefit.creation import ensure_task
 from fabric_fl.tabular.benefit.task import SHARED
 from fabric_fl.tasks.taskfields import with_defaults
-from fabric_fl.tasks.taskgroup import COUNTS, CURVES, curves_id, name_of
+from fabric_fl.tasks.taskgroup import CURVES, curves_id, name_of
 from fl_chaincode.records import CANCELLED, RUNNING, Task
 
 _AGREED = ("trainers", "validators", "q", "data", "max_examples", "quantisation")
@@ -32,7 +32,7 @@ def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
         LedgerRefused: A different task already has this name (FL-CONFLICT).
         StudyError: Too few people were counted.
     """
-    terms = None if task.data is None or task.model.kind == COUNTS else DataSpec.from_text(task.data)
+    terms = None if task.data is None or kind_of(task.model.kind).is_counting else DataSpec.from_text(task.data)
     if terms is None or terms.plan is None or not terms.plan.curves or name_of(task) != task.id:
         return None
     status = ledger.status(task.id)

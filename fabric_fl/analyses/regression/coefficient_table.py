@@ -22,9 +22,9 @@ from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POIS
 from fabric_fl.analyses.regression.results import findings_of
 from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.report import Report, equals_p, measured, p_value, ratio
-from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Number
+from fabric_fl.tabular.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 
 BETWEEN = "between organisations"
 

@@ -1,1 +1,1 @@
-"""Statistical building blocks: distributions, tests, confidence intervals and power."""
+"""Statistical building blocks: tests, confidence intervals and power."""

@@ -18,9 +18,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON
-
-DETECTABLE_Z = 1.959964 + 0.841621
-"""The effect, in standard errors, that a two-sided test at the 5% level detects with 80% power."""
+from fabric_fl.tabular.distributions import DETECTABLE_Z
 
 Float64 = npt.NDArray[np.float64]
 Integers = npt.NDArray[np.int64]

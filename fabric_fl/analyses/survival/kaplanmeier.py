@@ -16,12 +16,12 @@ import numpy.typing as npt
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.regression.design_matrix import Float64, level_name, levels
-from fabric_fl.analyses.stats.distributions import quantile
 from fabric_fl.data.labels import event_of
 from fabric_fl.data.schema import Column, Number, YesNo
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import missing_in
+from fabric_fl.tabular.distributions import quantile
 
 NOT_KNOWN = "not known"
 

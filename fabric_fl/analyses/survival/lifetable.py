@@ -28,7 +28,6 @@ from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.column_selection import Design
 from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.analyses.report import Report, equals_p
-from fabric_fl.analyses.stats.distributions import chi_squared_p
 from fabric_fl.analyses.stats.sweep import sweep
 from fabric_fl.analyses.survival.kaplanmeier import (
     Counts,
@@ -45,6 +44,7 @@ from fabric_fl.analyses.survival.time_grid import events_needed, last_observed
 from fabric_fl.data.random_rounding import round_series
 from fabric_fl.data.schema import CELLS, Column
 from fabric_fl.data.table import Table
+from fabric_fl.tabular.distributions import chi_squared_p
 
 VERSION = 3
 """The version of the options in a task's record."""

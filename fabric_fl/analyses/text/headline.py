@@ -13,7 +13,7 @@ from fabric_fl.analyses.presentation import Headline as Headline  # noqa: PLC041
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import as_words
 from fabric_fl.data.spec import DataSpec
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.reporting.model_quality import Outcome, commonest_outcome, terms_of
 from fl_chaincode.records import Task
 
@@ -23,10 +23,10 @@ def analysis_in(task: Task) -> Analysis | None:
 
     For a preliminary task that only counts records, the result describes the analysis that will follow it.
     """
-    describe, terms = kind_of(task.model.kind).analysis, terms_of(task.data)
+    describe, terms = kind_of(task.model.kind).hooks.analysis, terms_of(task.data)
     if not describe or terms is None:
         return None
-    analysis: Analysis | None = import_object(describe)(task.model.kind, task.model.architecture, terms)
+    analysis: Analysis | None = describe(task.model.kind, task.model.architecture, terms)
     return analysis
 
 

@@ -11,11 +11,11 @@ import logging
 import math
 
 from fabric_fl.aggregation import BlobFile, read_model
+from fabric_fl.aggregation.millionths import loss_limit
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning import DataError
 from fabric_fl.learning.trainer_checks import evaluate_and_validate
 from fabric_fl.ledger import LedgerRefused
-from fabric_fl.reporting.best_model import loss_limit
 from fl_chaincode.records import Round
 
 logger = logging.getLogger(__name__)

@@ -20,7 +20,7 @@ from fabric_fl.learning import DataError, ModelError, TrainResult, make_update
 from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 from fabric_fl.learning.personalisation import inherit_own_layers, tasks_with_own_layers
 from fabric_fl.learning.privacy.noise_trial import BaselineComparison, compare_with_baseline, run_noise_trial
-from fabric_fl.learning.registry import import_object, kind_of
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import (
     check_trainer_outputs,
@@ -80,8 +80,8 @@ class TrainerRole:
         _inherit_local_arrays(context)
         self._scaffold = _scaffold(context)
         self._masked = MaskedRole(context, publisher, self._train_locally, self._scaffold)
-        role = kind_of(context.task.model.kind).role
-        self._custom: CustomRole | None = import_object(role)(context, self._masked) if role else None
+        role = kind_of(context.task.model.kind).hooks.role
+        self._custom: CustomRole | None = role(context, self._masked) if role else None
 
     def act(self, status: TaskStatus) -> bool:
         """Take this trainer's next step in the task: join, train and submit an update, or reveal that update.

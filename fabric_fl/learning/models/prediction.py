@@ -18,7 +18,7 @@ from fabric_fl.learning.datasets.convert import Array, array_of
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.metrics import to_probabilities
 from fabric_fl.learning.numpy_trainer import probabilities
-from fabric_fl.learning.registry import import_object, kind_of, part_of
+from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
@@ -115,7 +115,7 @@ def predict_arrays(task: TrainingTask, model: ModelBlob, features: Any, **option
     """
     x = array_of(features, "features")
     try:
-        outputs: Array = import_object(kind_of(task.kind).arrays)(task, model, x, **options)
+        outputs: Array = part_of(task.kind, "arrays")(task, model, x, **options)
     except (ValueError, TypeError, RuntimeError) as error:  # as numpy, Keras and PyTorch reject a shape
         raise DataError(
             f"the model does not take features of the shape {list(x.shape)} and the type {x.dtype}",
@@ -149,7 +149,7 @@ def prediction_reading(
     """
     schema, reads = _schema_for_prediction(task).prediction_schema, kind_of(task.kind).reads
     if reads:
-        known: Collection[str] = import_object(reads)(task)
+        known = reads(task)
         others = [column.name for column in schema.columns if column.name not in known]
         schema = replace(schema, columns=tuple(column for column in schema.columns if column.name in known))
         reading, usual = (None if given is None else given.without(others) for given in (reading, usual))
@@ -178,7 +178,7 @@ def in_input_form(data: Any, table: Table, predictions: Mapping[str, Array]) -> 
 def _required_columns(task: TrainingTask, terms: DataSpec) -> Collection[str]:
     """Return the names of the columns in which a record must have a value for the task's model to predict."""
     needs = kind_of(task.kind).needs
-    return import_object(needs)(task) if needs else terms.needed
+    return needs(task) if needs else terms.needed
 
 
 def terms_of_records(task: TrainingTask) -> DataSpec:

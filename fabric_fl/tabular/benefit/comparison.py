@@ -17,13 +17,13 @@ from typing import Self
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob
-from fabric_fl.analyses.stats.paired_test import Differences
 from fabric_fl.data import DataSpec
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.trainer import Trainer, TrainingTask
 from fabric_fl.tabular.benefit.holdout_predictions import HALF, Float64, HoldoutPredictions
 from fabric_fl.tabular.benefit.local_baseline import Ridge
+from fabric_fl.tabular.benefit.paired_test import Differences
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)

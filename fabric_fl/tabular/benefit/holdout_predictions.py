@@ -10,7 +10,6 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob
-from fabric_fl.analyses.stats.paired_test import Differences
 from fabric_fl.data import DataSpec
 from fabric_fl.data.subject_ids import id_header_rank
 from fabric_fl.data.values import Mask
@@ -20,6 +19,7 @@ from fabric_fl.learning.metrics import targets_of, to_probabilities
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 from fabric_fl.learning.trainer_checks import validate_predictions
 from fabric_fl.tabular.benefit.local_baseline import Ridge
+from fabric_fl.tabular.benefit.paired_test import Differences
 from fabric_fl.tabular.local_table import OwnTable
 
 Float64 = npt.NDArray[np.float64]

@@ -13,10 +13,12 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.workflow import JoinDeadline, run
 from fabric_fl.learning import LearningError, TrainingTask
+from fabric_fl.learning.registry import part_of
 from fabric_fl.tabular.benefit.creation import ensure_benefit_task, why_no_benefit
-from fabric_fl.tabular.benefit.task import benefit_report, evaluated_model, prepare
+from fabric_fl.tabular.benefit.task import evaluated_model, prepare
 from fabric_fl.tabular.compare_job import compare
 from fabric_fl.tabular.local_table import OwnTable
+from fabric_fl.tasks.taskgroup import BENEFIT
 
 
 def benefit(member: OrganisationContext, task: str, stop: threading.Event | None = None) -> str:
@@ -48,7 +50,8 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
     model = run(member, benefit_task.id, RunOptions(JoinDeadline(member.ledger, benefit_task, stop), progress=False))
     if not model.number:
         return ""
-    return benefit_report(TrainingTask.from_spec(benefit_task), model.weights).title
+    title: str = part_of(BENEFIT, "results")(TrainingTask.from_spec(benefit_task), model.weights).title
+    return title
 
 
 def report_benefit(member: OrganisationContext, task: str, stop: threading.Event | None) -> None:

@@ -11,8 +11,6 @@ patients.
 from __future__ import annotations
 
 import json
-import logging
-from collections.abc import Iterator, Mapping
 from dataclasses import astuple, fields
 from pathlib import Path
 from typing import Any
@@ -20,30 +18,25 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
-from fabric_fl.analyses import encoding
-from fabric_fl.analyses.jobs.model_kind import committed_numbers
-from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.stats.paired_test import Differences
 from fabric_fl.data import DataSpec, Table
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.models.description import ModelDescription
-from fabric_fl.learning.privacy.keys import secret_bytes
 from fabric_fl.learning.registry import KINDS, kind_of
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
+from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
+from fabric_fl.tabular.benefit.paired_test import Differences
 from fabric_fl.tasks.taskgroup import BENEFIT, benefit_id, question_name
 from fl_chaincode.records import Task
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
-logger = logging.getLogger(__name__)
-
 SHARED = ("trainers", "validators", "q", "patience_s", "horizon_rounds", "purpose")
 """The fields that a follow-up task copies from the task before it."""
 _FILE = "worth.json"
-_BITS, _WIDTH = 40, 12
+BITS, WIDTH = 40, 12
+"""The fraction bits of each sum, and the number of digits in which it is sent."""
 _COUNT = len(fields(Differences))
 
 
@@ -77,7 +70,7 @@ def _zero_model() -> ModelBlob:
     The model predicts nothing. Its weights only carry the error sums, each split into digits, with one weight per
     digit.
     """
-    return ModelBlob(Tensors.in_order([("sums", np.zeros(_COUNT * _WIDTH, np.float32))]))
+    return ModelBlob(Tensors.in_order([("sums", np.zeros(_COUNT * WIDTH, np.float32))]))
 
 
 def benefit_spec(task: Task, number: int) -> dict[str, Any]:
@@ -145,114 +138,18 @@ def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions |
     return notice
 
 
-class BenefitTrainer:
-    """A trainer whose update carries the organisation's sums of held-out prediction errors; it trains nothing.
-
-    It serves the follow-up task that compares the federated model with local ones. The function `prepare` must have
-    saved the sums.
-
-    Args:
-        trainer: The organisation's usual trainer, which is ignored.
-        private: The organisation's private folder, which holds the sums.
-    """
-
-    def __init__(self, trainer: Trainer, private: Path) -> None:
-        self._private = private
-
-    def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Raise `DataError` unless the held-out errors of the federated and the local model were saved for sending."""
-        self._load_saved_sums(task)
-
-    def num_examples(self, _task: TrainingTask) -> int:
-        """Return 1 as the update's aggregation weight, so that every organisation's update counts equally."""
-        return 1
-
-    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Return a model update that carries sums of prediction errors to secure aggregation; nothing is trained.
-
-        The sums are those of the federated and the local model on this organisation's held-out records, as `prepare`
-        saved them.
-        """
-        totals = encoding.steps(np.array(self._load_saved_sums(task), np.float64), _BITS)
-        secret = secret_bytes(self._private, seed, (_WIDTH - 1) * _COUNT).reshape(_COUNT, -1)
-        (name,) = model.tensors.names
-        return TrainResult(Tensors({name: -encoding.digits(totals, _WIDTH, secret)}), 1)
-
-    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Return no metrics: a task that only sums held-out errors has no model to evaluate."""
-        return {}
-
-    def close(self) -> None:
-        """Do nothing, because this trainer holds no resources."""
-
-    def _load_saved_sums(self, task: TrainingTask) -> list[float]:
-        """Load the summed prediction errors of the federated and the local model on the held-out records.
-
-        Raises:
-            DataError: `prepare` has not saved them for this task, or the file is unreadable.
-        """
-        try:
-            written: list[float] = json.loads((self._private / task.id / _FILE).read_text(encoding="utf-8"))
-        except (OSError, ValueError) as error:
-            raise DataError(
-                "the models were not compared here yet",
-                code="FL-DATA-FILE",
-                remedy=f"As before, run `fabric-fl participant run {question_name(task.id, BENEFIT)} --data FILE`.",
-            ) from error
-        return written
-
-
-def differences_of(task: TrainingTask, model: ModelBlob) -> Differences:
-    """Return the models' held-out errors, summed over all organisations, from the result of a benefit task.
-
-    A benefit task compares the federated model with local models. Its committed `model` encodes the sums as weights.
+def saved_sums(private: Path, task: TrainingTask) -> list[float]:
+    """Load the summed prediction errors of the federated and the local model on the held-out records.
 
     Raises:
-        StudyError: Nothing was committed yet (FL-MODEL-EMPTY).
+        DataError: `prepare` has not saved them for this task, or the file is unreadable.
     """
-    organisations = int(json.loads(task.architecture)["organisations"])
-    totals = encoding.totals(committed_numbers(model), organisations, _WIDTH)
-    return Differences(*encoding.from_steps(totals, _BITS).tolist())
-
-
-def benefit_report(task: TrainingTask, model: ModelBlob) -> Report:
-    """Return a report that compares the federated model with local models and a constant prediction.
-
-    Its table has the mean squared error and any accuracy of each, over all organisations' held-out records. `model` is
-    the committed result of the follow-up task that summed these errors.
-    """
-    sums = differences_of(task, model)
-    organisations = int(json.loads(task.architecture)["organisations"])
-    if not sums.records:
-        return Report("The benefit is not known, because no organisation has held out enough records.", (), (), ())
-    records = list(_rows(sums))
-    return Report(
-        title=sentence(sums, organisations),
-        header=("", "squared error", *(["right"] if sums.right_common else [])),
-        lines=[
-            (row["model"], f"{row['error']:.4f}", *([f"{row['right']:.1%}"] if sums.right_common else []))
-            for row in records
-        ],
-        records=records,
-        facts={field.name: getattr(sums, field.name) for field in fields(sums)},
-        notes=("All three were tested on the same held-out records.",),
-    )
-
-
-def sentence(sums: Differences, organisations: int) -> str:
-    """Return a sentence that compares the federated model's held-out error with that of organisations' local models."""
-    comparison = sums.sentence("those of their own models", "records")
-    return f"{sums.records:,.0f} held-out records of {organisations} organisations: {comparison}"
-
-
-def _rows(sums: Differences) -> Iterator[Mapping[str, Any]]:
-    """Yield one report row each for the federated model, the local models and a constant prediction.
-
-    A row has the mean squared error and the accuracy on the held-out records.
-    """
-    for name, error, right in (
-        ("common model", sums.common, sums.right_common),
-        ("own models", sums.own, sums.right_own),
-        ("simplest guess", sums.guess, sums.right_guess),
-    ):
-        yield {"model": name, "error": error / sums.records, "right": right / sums.records}
+    try:
+        written: list[float] = json.loads((private / task.id / _FILE).read_text(encoding="utf-8"))
+    except (OSError, ValueError) as error:
+        raise DataError(
+            "the models were not compared here yet",
+            code="FL-DATA-FILE",
+            remedy=f"As before, run `fabric-fl participant run {question_name(task.id, BENEFIT)} --data FILE`.",
+        ) from error
+    return written

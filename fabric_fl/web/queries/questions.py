@@ -16,7 +16,7 @@ from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.waiting import Standstill, declined, missing, waits_or_stop
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.retraction import Validity
-from fabric_fl.tasks.taskgroup import BENEFIT, COUNTING, COUNTS, Question
+from fabric_fl.tasks.taskgroup import COUNTING, Question
 from fabric_fl.web.queries.column_counts import question as what_it_predicts
 from fl_chaincode import records
 
@@ -112,7 +112,7 @@ def _is_training_kind(kind: str) -> bool:
     Statistical analyses are not, nor are the helper tasks that collect column histograms or that compare a federated
     model with locally trained ones.
     """
-    return kind not in (COUNTS, BENEFIT) and not kind_of(kind).results
+    return not (kind_of(kind).is_counting or kind_of(kind).results)
 
 
 def question_line(reading: Snapshot, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:

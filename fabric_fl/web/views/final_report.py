@@ -255,7 +255,7 @@ def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTota
     from fabric_fl.analyses.browser_data import recomputation_metadata
     from fabric_fl.analyses.jobs.model_kind import committed_numbers, study_of
 
-    if not kind_of(task.model.kind).replay:  # Only then do its numbers follow from the model before.
+    if not kind_of(task.model.kind).hooks.replay:  # Only then do its numbers follow from the model before.
         return None
     study = recomputation_metadata(study_of(TrainingTask.from_spec(task)), committed_numbers(blob), table)
     return None if study is None else CommittedTotals(encode(blob), study)

@@ -20,9 +20,10 @@ from starlette.routing import Route
 
 from fabric_fl.data.errors import TableError
 from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.tasks.taskfile import TaskDraft
-from fabric_fl.tasks.taskgroup import COUNTS, name_of
+from fabric_fl.tasks.taskgroup import name_of
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fabric_fl.web.auth.roles import RoleMissing, for_role, request_roles, require_signing
 from fabric_fl.web.backend import Organisation
@@ -120,7 +121,9 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
             page = NewTaskPage(
                 form=filled,
                 participants=[participant for participant in listed if participant.status == ACTIVE],
-                tasks=[task["id"] for task in json_under(snapshot, Task) if task["model"]["kind"] != COUNTS][-50:],
+                tasks=[
+                    task["id"] for task in json_under(snapshot, Task) if not kind_of(task["model"]["kind"]).is_counting
+                ][-50:],
                 rules=[(rule, rule.replace("-", " ")) for rule in RULES],
                 least_in_a_group=MIN_GROUP_SIZE,
                 started=bool(filled["id"]),

@@ -16,7 +16,7 @@ from fabric_fl.analyses.registry import OTHERS
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import TaskFileError, read_task_file
-from fabric_fl.learning.registry import CROSSED, KINDS, STUDIES, Kind, kind_of, part_of
+from fabric_fl.learning.registry import CROSSED, KINDS, STUDIES, UNKNOWN, Kind, kind_of, part_of
 from fabric_fl.plugins import AddedKindError, load_plugin
 
 PAGE = (Path(__file__).parents[3] / "docs" / "own-studies.md").read_text()
@@ -156,16 +156,16 @@ def test_the_study_can_be_tried_without_a_network(installed, wheel, tmp_path):
 
 def test_a_package_can_add_a_kind_that_is_no_study(installed):
     installed.add_entry("fl-means", "means", f"{__name__}:MEANS")
-    assert kind_of("means") is MEANS
-    assert part_of("means", "describe") is read_task_file
+    assert kind_of("means").fields == {"of": "a column"}
+    assert part_of("means", "describe")(-3) == 3
 
 
-MEANS = Kind(describe="fabric_fl.coordinator:read_task_file")
+MEANS = Kind(describe="builtins:abs", fields={"of": "a column"})
 
 
 def test_broken_plugin_is_named_in_a_warning_or_an_error(installed, caplog):
     installed.add_entry("fl-broken", "broken", "fl_nowhere:Study")
-    assert kind_of("broken") == Kind()
+    assert kind_of("broken") is UNKNOWN
     assert "the package fl-broken adds the kind broken, and fl_nowhere:Study cannot be imported" in caplog.text
     with pytest.raises(AddedKindError, match="fl-broken") as refused:
         part_of("broken", "results")

@@ -10,12 +10,12 @@ import pytest
 from organisations import ORGANISATIONS
 from studytask import Study
 
-from fabric_fl.analyses.stats.paired_test import Differences
+from fabric_fl.analyses.jobs.benefit import differences_of
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.tabular.benefit.creation import ensure_benefit_task
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
-from fabric_fl.tabular.benefit.task import differences_of
+from fabric_fl.tabular.benefit.paired_test import Differences
 from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.tasks.taskgroup import Question
 

@@ -11,7 +11,14 @@ import pytest
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.coordinator import TaskFileError, read_task_file
 from fabric_fl.data import DataSpec
-from fabric_fl.learning import LearningUnavailableError, ModelDescription, ModelError, NumpyTrainer
+from fabric_fl.learning import (
+    AnalysisHooks,
+    LearningUnavailableError,
+    ModelDescription,
+    ModelError,
+    ModelKind,
+    NumpyTrainer,
+)
 from fabric_fl.learning.registry import KINDS, SUMS, Kind, export_of, import_object, make_trainer, part_of, trainer_in
 from fl_chaincode.canonical import encode
 from fl_chaincode.training.spec_parser import specification
@@ -31,15 +38,38 @@ model: {kind: KIND}
 """
 
 
-def named(kind):
-    """Return all text of a kind that names something to import."""
-    parts = [kind.adapter, kind.describe, kind.outputs, kind.keras, kind.results]
-    return [*kind.trainers, *filter(None, parts), *(form.write for form in kind.exports.values())]
-
-
 @pytest.mark.parametrize("kind", KINDS)
-def test_every_name_in_the_registry_can_be_imported(kind):
-    assert all(callable(import_object(text)) for text in named(KINDS[kind]))
+def test_every_export_of_a_kind_can_be_imported(kind):
+    assert all(callable(import_object(form.write)) for form in KINDS[kind].exports.values())
+
+
+def test_a_released_kind_imports_its_code_only_when_it_is_called(monkeypatch):
+    monkeypatch.setitem(KINDS, "mine", Kind(trainers=("fl_absent:Trainer",), results="fl_absent:show", holds_out=False))
+
+    assert KINDS["mine"].is_analysis
+    assert KINDS["mine"].outputs is None
+    with pytest.raises(ModuleNotFoundError, match="fl_absent"):
+        KINDS["mine"].results(None, None)
+
+
+def test_every_field_of_a_released_kind_reaches_its_model_kind():
+    values = {"fields": {"a": "b"}, "task": {"rounds": 1}, "exports": {"x": None}, "counts": 2}
+    values |= {"everybody": True, "metrics": True, "holds_out": False, "continues": False}
+    hooks = {field.name for field in dataclasses.fields(AnalysisHooks)}
+    lists = {"optimizers": "os:sep", "losses": "os:curdir", "trainers": ("builtins:int", "builtins:str")}
+    functions = {field.name for field in dataclasses.fields(Kind)} - values.keys() - lists.keys()
+
+    kind = Kind(**values, **lists, **dict.fromkeys(functions, "builtins:abs")).as_model_kind()
+
+    assert {name: getattr(kind, name) for name in values} == values
+    assert (kind.optimizers(), kind.losses(), kind.trainers()) == ("/", ".", [int, str])
+    assert {getattr(kind.hooks if name in hooks else kind, name)(-3) for name in functions} == {3}
+    assert functions - hooks <= set(vars(ModelKind))
+
+
+def test_a_released_kind_can_switch_off_the_curves_that_follow_a_plan():
+    assert Kind().as_model_kind().hooks.follow_up is None  # so the curves follow
+    assert Kind(follow_up="").as_model_kind().hooks.follow_up(None, None, None) is None
 
 
 def test_registry_is_imported_without_numpy():

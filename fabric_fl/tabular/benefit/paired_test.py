@@ -17,8 +17,7 @@ from typing import Literal, Self
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.analyses.stats.distributions import quantile, t_p
-from fabric_fl.analyses.stats.power import DETECTABLE_Z
+from fabric_fl.tabular.distributions import DETECTABLE_Z, quantile, t_p
 
 Float64 = npt.NDArray[np.float64]
 Verdict = Literal["common", "own", "none", "few"]

@@ -16,6 +16,8 @@ _MAX_TERMS = 10_000
 
 LEVEL = 0.95
 """The confidence level of all intervals."""
+DETECTABLE_Z = 1.959964 + 0.841621
+"""The effect, in standard errors, that a two-sided test at the 5% level detects with 80% power."""
 
 
 def normal_p(z: float) -> float:

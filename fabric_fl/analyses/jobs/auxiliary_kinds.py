@@ -1,0 +1,67 @@
+"""The kinds of the tasks before and after a task on tables: the initial counts, and the benefit.
+
+Commands that only list tasks load this module, so each method imports what it needs itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from fabric_fl.analyses.registry import planned_analysis
+from fabric_fl.learning.model_kind import AnalysisHooks, ModelKind
+from fabric_fl.learning.registry import MASKED_SUMS, SUMS
+
+if TYPE_CHECKING:
+    from fabric_fl.aggregation import ModelBlob
+    from fabric_fl.analyses.report import Report
+    from fabric_fl.learning.trainer import Trainer, TrainingTask
+
+
+class TotalsKind(ModelKind):
+    """A kind in which every organisation sends totals over its table, instead of training."""
+
+    everybody = True
+    continues = False
+
+    def trainers(self) -> Sequence[type[Trainer]]:
+        from fabric_fl.learning.numpy_trainer import NumpyTrainer  # It holds the table, and needs no TensorFlow.
+
+        return (NumpyTrainer,)
+
+
+class CountsKind(TotalsKind):
+    """The initial counts: a histogram of each column."""
+
+    task: Mapping[str, Any] = {
+        **SUMS,
+        "rounds": 1,
+        "quantisation": {"f": 10, "bound": 1 << 30},  # so that one element can hold a count of 2^20 rows
+        "scoring": {"rule": "none"},
+        "budget": 0,
+    }
+    is_counting = True
+    hooks = AnalysisHooks(analysis=planned_analysis)
+
+    def adapter(self, trainer: Trainer, private: Path) -> Trainer:
+        from fabric_fl.tabular.counts_task import CountsTrainer
+
+        return CountsTrainer(trainer, private)
+
+
+class BenefitKind(TotalsKind):
+    """The benefit: the held-out errors of the common model and of each organisation's own."""
+
+    task: Mapping[str, Any] = {**MASKED_SUMS, "rounds": 1, "budget": 0}
+    holds_out = False
+
+    def adapter(self, trainer: Trainer, private: Path) -> Trainer:
+        from fabric_fl.analyses.jobs.benefit import BenefitTrainer
+
+        return BenefitTrainer(trainer, private)
+
+    def results(self, task: TrainingTask, model: ModelBlob) -> Report:
+        from fabric_fl.analyses.jobs.benefit import benefit_report
+
+        return benefit_report(task, model)

@@ -11,20 +11,17 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.aggregation import StateBlob, read_state
-from fabric_fl.cli.support.session import open_session
 from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.import_allowlist import allowed_factories
 from fabric_fl.learning.models.model_file import can_predict, example_record
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.models import CommittedModel, CommittedModels
 from fabric_fl.participant import Participant
-from fabric_fl.plugins import import_object
 from fabric_fl.sdk.local import local_network
 from fl_chaincode.records import Task
 
 
 def check_kind(
-    model: Any, data: Mapping[str, Any], *, task: Mapping[str, Any] | None = None, **options: Any
+    model: Any, data: Mapping[str, Any], /, *, task: Mapping[str, Any] | None = None, **options: Any
 ) -> dict[str, list[str]]:
     """Create a task, train two rounds, use and export the model, and replay the rounds, on a temporary network.
 
@@ -39,7 +36,7 @@ def check_kind(
         The checks that have passed, by kind of model. The tasks before and after a task on tables are checked, too.
 
     Raises:
-        AssertionError: A check has failed. An error of the kind's own code is raised as it is.
+        AssertionError: A check has failed. An error in training or prediction is raised as it is.
     """
     kind = kind_of(model.get("kind", "") if isinstance(model, Mapping) else "")
     rounds = {} if kind.results or "rounds" in kind.task else {"rounds": 2}
@@ -65,23 +62,21 @@ def _checks(me: Participant, task: Task, folder: Path) -> Iterator[str]:
     if kind.module:
         _require(me.module(model) is not None, task, "`module` returns None")
         yield "module"
+    allowed = [f"--allow={factory}" for factory in allowed_factories()]
     for name, form in kind.exports.items():
-        state = _server_state(me, model) if form.state else None
         place = folder / f"{task.id}-{name}{form.suffix}"
-        written = import_object(form.write)(place, task, model.number, model.weights, state)
-        _require(isinstance(written, Path) and written.exists(), task, f"the export {name} returns no written path")
+        _run_command(me, task, "models", "export", task.id, f"--as={name}", f"--out={place}", *allowed)
+        _require(place.exists() and place.stat().st_size, task, f"the export {name} writes nothing")
         yield f"export {name}"
-    # A process that has loaded TensorFlow cannot recompute rounds exactly, so the audit gets a separate one.
-    command = [sys.executable, "-m", "fabric_fl.cli", "audit", task.id, "--profile", str(me.profile)]
-    audit = subprocess.run(command, capture_output=True, text=True, check=False)
-    _require(audit.returncode == 0, task, f"the audit fails:\n{audit.stdout}{audit.stderr}")
+    _run_command(me, task, "audit", task.id)
     yield "replay"
 
 
-def _server_state(me: Participant, model: CommittedModel) -> StateBlob | None:
-    with open_session(me.profile or Path()) as session:
-        file = CommittedModels(session.ledger, session.reader, model.task).files(model.number).state
-        return None if file is None else read_state(file.path, file.digest, file.size)
+def _run_command(me: Participant, task: Task, *arguments: str) -> None:
+    """Run `fabric-fl` as a separate process, because one that has loaded TensorFlow cannot recompute rounds exactly."""
+    command = [sys.executable, "-m", "fabric_fl.cli", *arguments, f"--profile={me.profile}"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    _require(not done.returncode, task, f"`fabric-fl {' '.join(arguments)}` fails:\n{done.stdout}{done.stderr}")
 
 
 def _require(holds: object, task: Task, problem: str) -> None:

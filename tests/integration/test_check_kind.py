@@ -47,7 +47,7 @@ KIND = Kind(
     describe="fl_old:describe",
     fields={"inputs": "the number of features"},
     module="fl_old:module",
-    exports={"text": Export("fl_ridge:save_text", ".txt")},
+    exports={"arrays": Export("fl_ridge:save_arrays", ".safetensors")},
 )
 
 def describe(request):
@@ -105,6 +105,7 @@ def test_an_analysis_passes(tmp_path, kind):
 def test_a_linked_analysis_passes(tmp_path, kind):
     target, people, file = LINKED[kind], "records: 1100\npeople: {patient: patient}", table(tmp_path, 0, 1100)
     north = schema(tmp_path / "north.yaml", [target], "from: North", people, f"target: {target}")
+    Path(north).write_text(Path(north).read_text().replace("high: 50", "high: 50, usual: [0, 6]"))
     south = schema(tmp_path / "south.yaml", ["treated"], "from: South", people)
     task = {"data": [north, south], "link": {"words": {"patient": "number"}, "by": [["patient"]]}}
     task |= {"numbers": "trusted"} if target == "visits" else {}
@@ -176,14 +177,14 @@ def test_the_page_runs_as_printed(install, tmp_path):
 def test_a_plug_in_with_the_released_kind_passes(install):
     install("old = fl_old:KIND", fl_old=RELEASED_PLUG_IN)
 
-    assert check_kind({"kind": "old", "inputs": 2}, arrays()) == {"old": ["train", "module", "export text", "replay"]}
+    assert check_kind({"kind": "old", "inputs": 2}, arrays()) == {"old": ["train", "module", "export arrays", "replay"]}
 
 
 @pytest.mark.parametrize(
     ("right", "wrong", "problem"),
     [
-        ("float(task.learning_rate) * gradient", "0 * gradient", "training has not changed"),
-        ("np.savetxt(place, model.tensors.flat())", "pass", "the export text returns no written path"),
+        ("return weights_in(model)", "return None", "`module` returns None"),
+        ("encode(model)", "b''", "the export arrays writes nothing"),
     ],
 )
 def test_a_faulty_kind_fails(install, right, wrong, problem):
@@ -199,7 +200,7 @@ def test_a_kind_whose_rounds_do_not_replay_fails(install, tmp_path):
     text = text.replace("self.data, self.holdout = data, holdout or data", "self.data = self.holdout = EXAMPLES")
     install("ridge = fl_ridge:Ridge", fl_ridge=f"{text}\nEXAMPLES = np.eye(2), np.ones(2)\n")
 
-    with pytest.raises(AssertionError, match=r"(?s)the audit fails.*it does not follow"):
+    with pytest.raises(AssertionError, match=r"(?s)`fabric-fl audit check` fails.*it does not follow"):
         check_on_tables(tmp_path, {"kind": "ridge", "inputs": 2}, "died")
 
 
@@ -208,10 +209,10 @@ def test_mypy_accepts_the_pages_kind_and_rejects_a_missing_parameter(tmp_path):
     good = FILES["fl_ridge.py"]
     (tmp_path / "good.py").write_text(good)
     (tmp_path / "bad.py").write_text(good.replace("def module(self, task: Task, ", "def module(self, "))
-    command = [sys.executable, "-m", "mypy", "--follow-imports=silent", tmp_path / "good.py", tmp_path / "bad.py"]
+    command = [sys.executable, "-m", "mypy", tmp_path / "good.py", tmp_path / "bad.py"]
 
     printed = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout
 
     errors = re.findall(r"(\w+\.py):\d+: error: (.*?) incompatible", printed)
     assert errors == [("bad.py", 'Signature of "module"')]
-    assert "Found 1 error" in printed
+    assert "Found 1 error" in printed, printed

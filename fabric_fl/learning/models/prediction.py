@@ -17,7 +17,6 @@ from fabric_fl.data.table import Table
 from fabric_fl.learning.datasets.convert import Array, array_of
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.metrics import to_probabilities
-from fabric_fl.learning.numpy_trainer import probabilities
 from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -213,6 +212,8 @@ def _schema_for_prediction(task: TrainingTask) -> DataSpec:
 
 def mlp_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
     """Return an MLP's predictions for a table's records: an array for each class name, or for the target's name."""
+    from fabric_fl.learning.numpy_trainer import probabilities
+
     return _name_outputs(terms, probabilities(task, model, terms.inputs(table)))
 
 

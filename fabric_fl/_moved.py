@@ -1,7 +1,7 @@
 """Earlier module paths of `fabric_fl`, and where each module is now.
 
-Programs that were written for a released version import these paths. A package's line also covers its modules. If one
-of them was renamed as well, its line starts from the package's present path.
+Programs that were written for a released version import these paths. An entry for a package also covers its modules. If
+such a module was renamed as well, it has a separate entry, whose key begins with the package's present path.
 """
 
 MOVED = {

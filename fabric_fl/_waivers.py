@@ -14,7 +14,7 @@ NOISY_MODEL = "noisy-model"
 """With its noise, a task's models are no better than the simplest guess."""
 CHECKS = (REVEALED_UPDATE, SITE_COLUMN, NOISY_MODEL)
 CLIPPED_UPDATE = "clipped-update"
-"""The task's `quantisation` clips the update of a user's `fit`, or rounds it away. Only its name waives this check."""
+"""The task's `quantisation` clips the update of a user's `fit`, or rounds it to zero. It must be waived by name."""
 
 Accept = bool | str | Collection[str]
 """The name of a check, or several names. True stands for all of `CHECKS`."""

@@ -15,9 +15,9 @@ from hlf.osutil.polling import retry_on
 _GRACE_S = 10.0  # Validators publish a model after its commit, so an early reader may have to wait for it.
 _POLL_S = 0.05
 _TURN_S = 2.0
-"""Seconds for which a reader waits for its own choice of store, before it asks all."""
+"""Seconds to wait for the preferred store to have a blob, before all stores are tried."""
 _EXTRA_CACHED_RECORDS = 20
-"""Number of model records that are cached in addition to those within the task's horizon."""
+"""Number of model records that are cached in addition to those of the last `horizon_rounds` rounds."""
 
 
 @dataclass(frozen=True)
@@ -172,7 +172,6 @@ class CommittedModels:
         return self._fetch_from(digest, size, self.sources(authors))
 
     def _fetch_from(self, digest: str, size: int, sources: Iterable[str]) -> BlobFile:
-        """Fetch a blob by its digest from the first of these organisations that has it, as a verified local file."""
         path = self._reader.fetch(digest, size, sources)
         return BlobFile(path, digest, size, self._reader.verified(digest))
 

@@ -333,7 +333,7 @@ class Participant:
         workflow.await_settlement(member, model.task, stop)
         result = self._read_result(model)
         if rounds is not None and not choices.is_stopped and result.committed.task.id == task:
-            rounds.report(result.history)  # An organisation that does not validate ends before the last settlement.
+            rounds.report(result.history)  # Report the last rounds: only validators stay until they are paid.
         return result
 
     def declare(
@@ -692,7 +692,7 @@ class Participant:
         """
         trainer, other = setup.member.trainer, setup.made_for or task
         if other.id != task.id and any(kind_of(each.model.kind).own_code for each in (task, other)):
-            trainer = NoData()  # Own code knows only its own task's model.
+            trainer = NoData()  # A trainer made from the user's code cannot build another task's model.
         return module_builder(task, trainer, self.creator.modules.get(task.id))
 
     def _site_for_own_code(self, task: str) -> Site:

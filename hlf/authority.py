@@ -19,7 +19,7 @@ from hlf.certificates import alternative_name, certificate_pem, key_usage, priva
 from hlf.identity import ATTRIBUTES_OID
 from hlf.mspdir import write_private
 
-# As Fabric CA does: clocks of other machines may lag by some minutes.
+# Certificates are backdated, as Fabric CA does, because other machines' clocks may lag.
 BACKDATE = datetime.timedelta(minutes=5)
 AUTHORITY_LIFETIME = datetime.timedelta(days=15 * 365)
 LIFETIME = datetime.timedelta(days=10 * 365)
@@ -158,8 +158,8 @@ def _certificate_builder(
 
 def _sign_certificate_with_low_s(builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
     """Sign an X.509 certificate repeatedly until its ECDSA signature has the low S value that Fabric expects."""
-    # Fabric's MSP rewrites a certificate with high S before it serialises it, and so sends other creator bytes
-    # than the file's. Half of all signatures are low: sign until one is.
+    # Fabric's MSP normalises a high-S certificate before serialising it, so the creator bytes would differ from
+    # the file's. Half of all signatures have a low S.
     while True:
         certificate = builder.sign(key, hashes.SHA256())
         if signing.is_low_s(certificate.signature):

@@ -215,7 +215,6 @@ class CAClient:
         return base64.b64decode(crl)
 
     def _as_hfc_enrollment(self, identity: SigningIdentity) -> Any:
-        """Convert a signing identity to the `Enrollment` object with which fabric-sdk-py authenticates requests."""
         return self._enrollment(identity.private_key, identity.identity.certificate_pem, service=self._service)
 
 
@@ -232,7 +231,6 @@ class _AttributeRequest(dict[str, str]):
 
 
 def _attribute_requests(attributes: Iterable[str] | None) -> list[_AttributeRequest] | None:
-    """Convert certificate attribute names to the request objects that fabric-sdk-py expects. None stays None."""
     return None if attributes is None else [_AttributeRequest(name=name) for name in attributes]
 
 

@@ -38,7 +38,6 @@ class Transport(CAClient):  # type: ignore[misc]  # the library has no types
         return result
 
     def _send_ca_post(self, path: str, **param: Any) -> tuple[dict[str, Any], int]:
-        """Send a POST request to the Fabric CA, and return the JSON response and HTTP status."""
         return self._send("POST", path, **param)
 
     def _send(

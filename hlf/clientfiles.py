@@ -49,7 +49,7 @@ class Server:
         """Return the peer's or orderer's entry in a Fabric connection profile."""
         record: dict[str, Any] = {"url": f"grpcs://{self.address}", "tlsCACerts": {"pem": self.tls_ca.decode()}}
         if self.server_name:
-            # both keys, because SDKs disagree
+            # Fabric's SDKs read different keys for this, so write both.
             names = ("ssl-target-name-override", "hostnameOverride")
             record["grpcOptions"] = dict.fromkeys(names, self.server_name)
         return record
@@ -156,7 +156,6 @@ def write_client_files(
 
 
 def _write_shell_exports(path: Path, variables: Mapping[str, str]) -> None:
-    """Write a shell script with one `export NAME=value` line for each environment variable."""
     path.write_text("".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()))
 
 

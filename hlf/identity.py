@@ -66,7 +66,6 @@ class Identity:
 
     @cached_property
     def _serialized(self) -> bytes:
-        """The cached bytes of this identity's `SerializedIdentity` protobuf message."""
         message = identities_pb2.SerializedIdentity(mspid=self.msp_id, id_bytes=self.certificate_pem)
         serialized: bytes = message.SerializeToString()
         return serialized
@@ -168,7 +167,7 @@ def _deserialize(data: bytes) -> Identity:
     return identity
 
 
-# A few identities sign nearly everything on a channel, each transaction several times over.
+# Cached, because a few identities sign nearly everything on a channel.
 _deserialize_cached = lru_cache(_CACHE_SIZE)(_deserialize)
 
 
@@ -309,7 +308,6 @@ def _ecdsa_private_keys_in_folder(directory: Path) -> Iterator[ec.EllipticCurveP
 
 
 def _sorted_files_in_folder(directory: Path) -> list[Path]:
-    """Return the paths of the files directly in a folder, sorted by name."""
     return sorted(path for path in directory.glob("*") if path.is_file())
 
 

@@ -229,7 +229,6 @@ class MSPManager:
 
 
 def _ca_signed_crl(authority: x509.Certificate, crl: x509.CertificateRevocationList) -> bool:
-    """Return whether a certificate revocation list is validly signed by this CA."""
     key = authority.public_key()
     return isinstance(key, _AUTHORITY_KEYS) and crl.is_signature_valid(key)
 

@@ -125,7 +125,6 @@ class _Parser:
         return policies_pb2.SignaturePolicy(signed_by=len(self._principals) - 1)
 
     def _expect_punctuation(self, mark: str) -> None:
-        """Consume the next token, and raise `PolicySyntaxError` unless it is this bracket or comma."""
         kind, text = next(self._tokens)
         if (kind, text) != ("mark", mark):
             raise PolicySyntaxError(f"expected {mark!r}, found {text!r}")

@@ -12,7 +12,7 @@ from fl_chaincode.server import FLChaincode
 from hlf.chaincode import ConfigError, ServerConfig, serve
 
 CONSORTIUM = "FL_CONSORTIUM"
-_STARTED_BY_UP = "FABRIC_FL_NETWORK_HOME"
+_STARTED_BY_UP = "FABRIC_FL_NETWORK_HOME"  # This variable marks a process that `fabric-fl network up` has started.
 HELP = """\
 Serve the chaincode fl to an organisation's peers, until SIGTERM.
 
@@ -46,7 +46,7 @@ def read_consortium(environ: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def check_rules(package_id: str, environ: Mapping[str, str]) -> None:
-    """Check that these rules are the ones that the package ID names, if it names any.
+    """Check that the installed contract code (the rules) has the version in the package ID's label, if there is one.
 
     Raises:
         ConfigError: The members have approved other rules under this ID.

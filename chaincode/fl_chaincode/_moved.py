@@ -1,7 +1,7 @@
 """Earlier module paths of `fl_chaincode`, and where each module is now.
 
-Programs that were written for a released version import these paths. A package's line also covers its modules. If one
-of them was renamed as well, its line starts from the package's present path.
+Programs that were written for a released version import these paths. Each entry maps an old path to the current one,
+and `hlf.import_aliases` makes both import the same module.
 """
 
 MOVED = {

@@ -12,7 +12,7 @@ from fl_chaincode.state import KeyReader
 
 
 def check_certificate(caller: Caller) -> None:
-    """Reject a caller that may never write: a peer or orderer, or an MSP ID that cannot be part of a key."""
+    """Reject a caller that may never write: it is neither client nor admin, or its MSP ID cannot be part of a key."""
     if not MSP_ID.fullmatch(caller.msp_id):
         raise FLError("FL-CALLER-INVALID", f"the MSP id {quote_safely(caller.msp_id)} cannot be part of a key")
     if caller.role not in ("client", "admin"):

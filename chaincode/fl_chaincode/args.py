@@ -3,7 +3,8 @@
 Error messages name the argument or field, and quote the caller's text only truncated and in ASCII.
 
 A decoder takes (what, value), where `what` names the argument. If it is built only from `Form` and `Fields`,
-`schema_probe.describe` can derive its JSON Schema, which is the source of fl:Describe and the reference page.
+`schema_probe.describe` can derive its JSON Schema for fl:Describe: it passes a `Probe` instead of a value, and the
+decoder then records in the probe what it accepts, and returns an example.
 """
 
 import re
@@ -91,10 +92,6 @@ ledger_key = matching(_KEY, "a key of the ledger, as round/t1/00000001", "x/x")
 
 
 def _decode_integer_or_word(what: str, value: Any) -> str | int:
-    """Return a JSON value if it is an integer or a word; otherwise reject it.
-
-    A word has 1 to 100 letters, digits, ``.``, ``_`` and ``-``, and starts with a letter or digit.
-    """
     return value if type(value) is int else _word_text(what, value)
 
 
@@ -105,14 +102,12 @@ word: Form[str | int] = Form(
 
 
 def _decode_count(what: str, text: str) -> int:
-    """Parse an argument as a non-negative integer of at most 8 digits, without sign or leading zero."""
     if not _NUMBER.fullmatch(text):
         raise invalid(what, "a decimal number of at most 8 digits without sign or leading zero")
     return int(text)
 
 
 def _decode_positive_number(what: str, text: str) -> int:
-    """Parse an argument as an integer from 1, of at most 8 digits and without sign or leading zero."""
     value = _decode_count(what, text)
     if value == 0:
         raise invalid(what, "a number from 1")
@@ -137,7 +132,7 @@ def elements_in_hex(count: int) -> Form[str]:
 
 
 class _Choice(Form[str]):
-    """A decoder that accepts only the given strings. Given a `Probe`, it returns the string that the probe selects."""
+    """A decoder that accepts only the given strings. A `Probe` gets each of them in turn, one for each run."""
 
     def __init__(self, choices: tuple[str, ...]) -> None:
         listed = ", ".join(choices) if len(choices) <= 10 else f"{len(choices)} words that fl:Describe lists"
@@ -343,7 +338,6 @@ def check_sizes(arguments: Iterable[str]) -> None:
 def _decode_mapping(
     what: str, items: Any, key: Callable[[str, Any], str], value: Callable[[str, Any], T]
 ) -> dict[str, T]:
-    """Decode each key and each value of a JSON object that has at most `MAX_LIST` entries."""
     if isinstance(items, Probe):
         name, item = items.part("propertyNames"), items.part("additionalProperties")
         items.schema |= {"type": "object", "propertyNames": name.schema, "additionalProperties": item.schema}

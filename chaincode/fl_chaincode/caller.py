@@ -13,11 +13,11 @@ _ATTRIBUTES_OID = "1.2.3.4.5.6.7.8.1"  # where Fabric CA puts attributes: JSON {
 
 @dataclass(frozen=True)
 class Caller:
-    """The identity behind a call. Keys are no part of it: certificates may be renewed at any time."""
+    """The identity behind a call. It holds no public key, so that certificates can be renewed at any time."""
 
     msp_id: str
     common_name: str = ""
-    role: str = "client"  # Fabric's node OU: client | peer | admin | orderer, or "" for none
+    role: str = "client"  # Fabric's node OU: client | peer | admin | orderer, or "" for none; not one of `roles`
     attributes: Mapping[str, str] = field(default_factory=dict)
 
     @property
@@ -74,7 +74,6 @@ class Caller:
 
 
 def _parse_certificate_attributes(data: bytes) -> dict[str, str]:
-    """Return the attributes, by name, in Fabric CA's certificate extension; raise `ValueError` if it is malformed."""
     try:
         value = json.loads(data)
     except ValueError as error:  # JSONDecodeError and UnicodeDecodeError are ValueErrors, too

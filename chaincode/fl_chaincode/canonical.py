@@ -66,24 +66,20 @@ def hash_json(domain: str, *fields: str | int, value: Any) -> str:
 
 
 def _invalid_json_error(reason: str) -> FLError:
-    """Return the FL-JSON-INVALID error, with the reason why a value is not canonical JSON."""
     return FLError("FL-JSON-INVALID", f"this is not canonical JSON: {reason}")
 
 
 def _parse_json_integer(text: str) -> int:
-    """Convert a JSON integer's text to an int; raise `FLError` for ``-0`` or for more than 17 characters."""
     if len(text) > 17 or text == "-0":  # length first: int() of a very long text is slow or an error
         raise _invalid_json_error("an integer beyond 2^53 - 1 or a negative zero")
     return int(text)
 
 
 def _reject_non_integer_number(_text: str) -> NoReturn:
-    """Raise `FLError`; the JSON decoder calls this for a float, NaN or Infinity."""
     raise _invalid_json_error("a number that is not an integer")
 
 
 def _dict_without_duplicate_keys(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
-    """Return a parsed JSON object's (key, value) pairs as a dictionary; raise `FLError` if a key occurs twice."""
     value = dict(pairs)
     if len(value) != len(pairs):
         raise _invalid_json_error("a key that occurs twice in one object")
@@ -104,7 +100,7 @@ def _check_canonical_value(value: Any, depth: int) -> None:
         raise _invalid_json_error(f"nested deeper than {MAX_DEPTH}")
     if isinstance(value, str):
         _reject_lone_surrogates(value)
-    elif isinstance(value, int):  # bool is one, too
+    elif isinstance(value, int):  # This includes bool.
         if abs(value) > MAX_INTEGER:
             raise _invalid_json_error("an integer beyond 2^53 - 1 or a negative zero")
     elif isinstance(value, dict):
@@ -122,7 +118,7 @@ def _check_canonical_value(value: Any, depth: int) -> None:
 
 def _reject_lone_surrogates(text: str) -> None:
     """Raise `FLError` if a text contains a surrogate code point, which UTF-8 cannot encode."""
-    if text.isascii():  # nearly always, and known without looking at it
+    if text.isascii():  # The usual case, which Python answers without scanning the text.
         return
     try:
         text.encode()

@@ -41,13 +41,13 @@ class Value:
             FLError: FL-RECORD-SCHEMA where a field is missing or not known.
         """
         known = cls.__dataclass_fields__.keys()  # type: ignore[attr-defined]
+        # This quick test skips the slower check if all fields are known, and only those in `ABSENT` are missing.
         if not isinstance(value, dict) or not value.keys() <= known or (known - value.keys()).difference(cls.ABSENT):
             cls._check_fields(value)
         return cls(**{name: cls._field_from_json(name, item) for name, item in value.items()})
 
     @classmethod
     def _check_fields(cls, value: Any) -> None:
-        """Reject a JSON object that has a field unknown to this data class, or lacks a required one."""
         fields = {field.name: field for field in dataclasses.fields(cls)}  # type: ignore[arg-type]
         if not isinstance(value, dict) or any(name not in fields for name in value):
             raise FLError("FL-RECORD-SCHEMA", f"this is not a {cls.__name__} record of schema {SCHEMA}")
@@ -128,5 +128,4 @@ def to_jsonable(value: Any) -> Any:
 
 
 def _lists_to_tuples(value: Any) -> Any:
-    """Convert a list, and the lists nested in it, to tuples; return any other value unchanged."""
     return tuple(_lists_to_tuples(item) for item in value) if isinstance(value, list) else value

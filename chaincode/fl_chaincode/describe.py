@@ -86,7 +86,6 @@ def _argument_schema(name: str, decode: Callable[[str, str], Any], components: d
 
 
 def _add_record_schema(kind: type[Value], components: dict[str, Schema]) -> None:
-    """Add the JSON Schema of a ledger record class, or of a part of one, to `components`."""
     hints = typing.get_type_hints(kind)
     properties = {field.name: schema_of(hints[field.name], components) for field in dataclasses.fields(kind)}  # type: ignore[arg-type]
     described = {"$id": kind.__name__, "type": "object", "description": summary(kind)}
@@ -94,7 +93,7 @@ def _add_record_schema(kind: type[Value], components: dict[str, Schema]) -> None
         properties = {"schema": {"type": "integer", "minimum": SCHEMA, "maximum": SCHEMA}, **properties}
         described["key"] = "/".join([kind.PREFIX, *(f"<{part}>" for part in kind.KEY)])
     fields = dataclasses.fields(kind)  # type: ignore[arg-type]
-    later = [field.name for field in fields if not is_required(field)]  # older records lack them
+    later = [field.name for field in fields if not is_required(field)]  # Fields with defaults may be absent.
     required = [name for name in properties if name not in later]
     components[kind.__name__] = {
         **described,
@@ -105,7 +104,6 @@ def _add_record_schema(kind: type[Value], components: dict[str, Schema]) -> None
 
 
 def _add_response_schema(kind: Any, components: dict[str, Schema]) -> None:
-    """Add the JSON Schema of a query's response type to `components`."""
     hints = typing.get_type_hints(kind)
     components[kind.__name__] = {
         "$id": kind.__name__,

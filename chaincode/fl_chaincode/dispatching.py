@@ -59,7 +59,6 @@ def dispatch(
 
 
 def _decode_arguments(function: str, entry: Query | Write, arguments: Sequence[str]) -> dict[str, Any]:
-    """Check the number and size of a contract call's arguments, and return them decoded, by name."""
     max_count = len(entry.arguments)
     min_count = max_count - (entry.optional if isinstance(entry, Write) else 0)
     if not min_count <= len(arguments) <= max_count:
@@ -71,7 +70,6 @@ def _decode_arguments(function: str, entry: Query | Write, arguments: Sequence[s
 
 
 def _check_certificate(caller: Caller, entry: Write) -> None:
-    """Reject a caller whose certificate may not write, or lacks the role that the contract function needs."""
     access.check_certificate(caller)
     if entry.role is not None:
         access.check_role(caller, entry.role)

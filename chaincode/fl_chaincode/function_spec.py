@@ -30,8 +30,8 @@ class Write:
         rule: the implementation, which gets the state, the caller and the decoded arguments, and returns the record
             that it has written.
         arguments: the name and decoder of each argument, in order.
-        role: the role that the caller's certificate must have in its attribute fl.roles; None if any caller may call,
-            because only ledger data guards the function.
+        role: the role that the caller's certificate must have in its attribute fl.roles; None if any will do, or if
+            the implementation checks the role itself.
         active: whether the caller's organisation must be registered and active.
         owner: whether the caller's organisation must be registered and not suspended. Unlike `active`, this admits a
             withdrawn organisation, which may still spend its tokens.

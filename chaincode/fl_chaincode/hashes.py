@@ -1,4 +1,8 @@
-"""The protocol's hashes and commitments (docs/protocol.md), shared by the contract, the SDK and the auditor."""
+"""The protocol's hashes and commitments (docs/protocol.md), shared by the contract, the SDK and the auditor.
+
+`H` is SHA-256 over a tag and fields. `j` numbers a task's models, and `base` is the digest of the model from which a
+round starts. `state` is the digest of the server optimiser's state, and `attempt` counts tries to agree on a round.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -29,7 +33,7 @@ def party_rank(task: str, round_number: int, trainer: str) -> str:
 def update_commitment(
     task: str, round_number: int, participant: str, base: str, num_examples: int, digest: str, nonce: str
 ) -> str:
-    """Return the commitment to an update; the nonce is 64 hex digits and known to its owner only."""
+    """Return the commitment to an update; the nonce is 64 hex digits, which hide the digest until it is revealed."""
     return H("fl/update/v1", task, round_number, participant, base, num_examples, digest, nonce)
 
 
@@ -43,7 +47,7 @@ def result_digest(
     model: str,
     state: str,
 ) -> str:
-    """Return the hash of a round's outcome, on which a quorum of validators must agree; `included` is sorted."""
+    """Return the hash of a round's outcome, on which a quorum of validators must agree; it sorts `included`."""
     fields: dict[str, Any] = {
         "task": task,
         "round": round_number,

@@ -12,7 +12,7 @@ def check_same(stored: Record, request: Any) -> None:
 
     Args:
         stored: the record that the first request with this id made.
-        request: a data class, of which every field is one of that record.
+        request: the new request, a data class whose fields all exist in `stored`.
     """
     for field in dataclasses.fields(request):
         if getattr(stored, field.name) != getattr(request, field.name):

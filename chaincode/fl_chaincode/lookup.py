@@ -1,4 +1,8 @@
-"""Look up tasks, rounds, votes and models on the ledger by key; shared by several contract functions."""
+"""Look up tasks, rounds, votes and models on the ledger by key; shared by several contract functions.
+
+An *attestation* is a validator's result of recomputing a round, in one *attempt* to agree on it. An *opening* holds its
+revealed scores, from which the round's *settlement* pays. A *sealed* round takes no more updates.
+"""
 
 from fl_chaincode.args import quote_safely
 from fl_chaincode.errors import FLError

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from fl_chaincode.codec import Record
 
-ORDER, OFFER = "order", "offer"  # what holds a lock and can be voted on
+ORDER, OFFER = "order", "offer"  # the two kinds of deal: for compute jobs, and for selling tokens
 PLACED, SETTLED, REFUNDED = "placed", "settled", "refunded"
 OPEN, TAKEN, WITHDRAWN, CANCELLED = "open", "taken", "withdrawn", "cancelled"
 
@@ -61,8 +61,8 @@ class Order(Record):
     version: int  # of the price list
     quantity: int
     amount: int  # quantity times the listed price
-    job: str  # what is ordered: for people, or the digest of a description
-    inputs: tuple[str, ...]
+    job: str  # a description of the job, or the digest of one
+    inputs: tuple[str, ...]  # IDs of the buyer's token entries that paid
     status: str  # placed | settled | refunded
     ended_by: str | None
 
@@ -80,15 +80,15 @@ class Offer(Record):
 
     seller: str
     request_id: str
-    inputs: tuple[str, ...]
+    inputs: tuple[str, ...]  # IDs of the seller's token entries that were spent
     amount: int  # tokens
-    price: int  # of all of them, in the currency's smallest unit
+    price: int  # for all these tokens, in the currency's smallest unit
     currency: str  # ISO 4217
     terms: str  # how the money is to be paid
     status: str  # open | taken | settled | withdrawn | cancelled
     buyer: str | None
     reference: str | None  # under which the money is paid; the buyer names it, the seller confirms it
-    cancelled_by: tuple[str, ...]  # which of the two have asked to cancel
+    cancelled_by: tuple[str, ...]  # which of the seller and the buyer have asked to cancel
     ended_by: str | None
 
 

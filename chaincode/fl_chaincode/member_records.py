@@ -25,7 +25,7 @@ class Consortium(Record):
     PREFIX = "consortium"
 
     organisations: tuple[str, ...]
-    changes: int = 0  # how often a majority has changed it since consortium:Init
+    changes: int = 0
 
     @property
     def majority(self) -> int:
@@ -56,7 +56,7 @@ class Motion(Record):
 
     request_id: str
     kind: str
-    subject: str  # an organisation; of "cancel" a task
+    subject: str
     votes: tuple[str, ...]
     carried: bool
     against: tuple[str, ...] | None = None
@@ -117,7 +117,7 @@ class Declaration(Record):
     participant: str
     purpose: str
     number: int
-    digest: str  # of the data, or whatever its owner can later open
+    digest: str  # usually a keyed hash of the data; the contract cannot check it
     num_examples: int
     last_round: int | None  # null: without an end
     revoked: bool

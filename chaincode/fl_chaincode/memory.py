@@ -1,7 +1,7 @@
 """An in-memory world state with Fabric's MVCC semantics, for tests of the contract and of programs that use it.
 
 Reads see the state before the transaction and never the transaction's own writes. A transaction whose reads are stale
-when its block is validated has no effect.
+when its block is validated has no effect. Unlike in Fabric, scanned ranges are not checked for new keys.
 """
 
 import threading
@@ -14,7 +14,7 @@ from fl_chaincode.dispatching import Outcome, dispatch
 from fl_chaincode.state import Entries, Modification, Modifications
 
 Version = tuple[int, int]  # block, transaction
-History = Mapping[str, Sequence[tuple[Version, bytes | None]]]  # of each key, the oldest write first
+History = Mapping[str, Sequence[tuple[Version, bytes | None]]]  # each key's writes, the oldest first
 
 
 class MemoryState:
@@ -114,7 +114,7 @@ class MemoryLedger:
     def commit(self, *block: Transaction) -> list[bool]:
         """Commit endorsed transactions in one block; return which of them passed the check for read conflicts."""
         self.height += 1
-        committed = dict(self._committed)  # a new dictionary, so that snapshots stay what they are
+        committed = dict(self._committed)  # A copy, so that existing `MemoryState` views do not change.
         valid = []
         for index, transaction in enumerate(block):
             state = transaction.state
@@ -170,7 +170,6 @@ class MemoryContract:
 
 
 def _check_ledger_key(key: str) -> str:
-    """Return a ledger key unchanged; raise `ValueError` if it is empty, is not ASCII or contains a null character."""
     if not key or "\0" in key or not key.isascii():
         raise ValueError("not a key that the contract writes")
     return key

@@ -80,7 +80,7 @@ def page(state: Reader, request: PageRequest) -> RecordPage:
     """
     kind = KINDS[request.kind]
     _check_fields(kind, request.where)
-    if not kind.KEY:
+    if not kind.KEY:  # A kind without key fields, such as the consortium, has at most one record.
         only = state.get(kind)
         records: list[KeyedRecord] = (
             [{"key": kind.key_of(), "record": only}] if only and _record_matches_filters(only, request.where) else []
@@ -143,7 +143,6 @@ def _collect_page(
 
 
 def _record_matches_filters(record: Record, where: Mapping[str, str | int]) -> bool:
-    """Return whether every field that `where` names has the given value in the ledger record."""
     return all(getattr(record, field) == value for field, value in where.items())
 
 

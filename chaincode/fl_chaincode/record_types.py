@@ -8,7 +8,6 @@ from fl_chaincode.codec import Record
 
 
 def _record_classes_by_key_prefix() -> dict[str, type[Record]]:
-    """Return every ledger record class by the prefix of its keys, such as ``round``, sorted by prefix."""
     listed = [getattr(records, name) for name in records.__all__]
     kinds = [candidate for candidate in listed if isinstance(candidate, type) and issubclass(candidate, Record)]
     return {kind.PREFIX: kind for kind in sorted(kinds, key=lambda kind: kind.PREFIX)}

@@ -1,8 +1,11 @@
 """The ledger records of rounds, updates, attestations, models and settlements. All other records are re-exported.
 
-All carry ``"schema":1``. Absent values are null; only the later fields that a record's ABSENT names are left out.
-Participants and organisations are MSP ids, hashes 64 hex digits, numbers integers. Lists of participants are sorted
-unless said otherwise.
+In a round, trainers submit commitments to their updates, and reveal them once the round is *sealed*, that is, closed to
+submissions. Validators recompute and *attest* the new model, and a quorum commits it. They then reveal (*open*) their
+scores of the updates, and a *settlement* pays the trainers. A *masking group* is summed by secure aggregation.
+
+Each docstring gives the record's key and JSON, which also has ``"schema":1``. None is stored as null, but omitted for
+the fields in `ABSENT`. `msp` is an MSP ID, and a hash has 64 hex digits. Lists of MSP IDs are sorted unless stated.
 """
 
 from collections.abc import Mapping, Sequence
@@ -155,7 +158,7 @@ __all__ = [
 WAITING = "waiting"
 OPEN, SEALED, DISPUTED, COMMITTED, ABORTED = "open", "sealed", "disputed", "committed", "aborted"
 CLOSE, ABORT, SETTLE = "close", "abort", "settle"
-KINDS = (CLOSE, ABORT, SETTLE)
+KINDS = (CLOSE, ABORT, SETTLE)  # the kinds of vote; `record_types.KINDS` has the kinds of record
 
 
 @dataclass(frozen=True)
@@ -172,20 +175,21 @@ class Round(Record):
         base: the digest of the model from which training starts.
         selected: the round's trainers, in order of selection; empty while the task waits for its trainers to join.
         moved: the trainers that were put last in the selection order, because they failed in an earlier round for this
-            model, or sent an invalid update for the previous model.
+            model, or sent an invalid update for the previous model. They are listed in that selection order.
         q: the quorum, which is the number of validators that must agree.
         attempt: 0 while updates come in, 1 once the round is sealed, and one more if validators must attest it again.
         set: the trainers that had submitted when the round was sealed.
         included: in a committed round, the trainers whose updates went into the model. Before that it is null, unless
             validators could not all fetch the same updates; it then lists those that each must include or reject.
-        missed: once the round has ended, the selected trainers whose update never arrived or could not be fetched.
+        missed: once the round has ended, the selected trainers whose update never arrived or could not be fetched, in
+            order of selection.
         term: how often the task's validators or quorum have changed.
         declarations: the number of each selected trainer's data declaration for the task's purpose.
         refused: in an aborted round, the trainers whose update a quorum of abort votes called invalid, each with an
             error code. For a committed round, the `Model` record lists the rejected updates.
         groups: the masking groups of a masked round, ``[[msp]]``. A group is selected and summed whole or not at all.
         turns: under the scoring rules ``merit`` and ``standing``, how often each trainer was selected before.
-        sending: ``"sealed"`` if the task has that setting and is not masked.
+        sending: ``"sealed"`` if an unmasked task sends updates in one transaction; unrelated to the status ``sealed``.
     """
 
     PREFIX = "round"
@@ -270,7 +274,7 @@ class Reveal(Record):
     round: int
     participant: str
     digest: str  # of the update's blob
-    size: int  # bytes of it
+    size: int  # of the blob, in bytes
     num_examples: int
     nonce: str
 
@@ -293,7 +297,7 @@ class Vote(Record):
     kind: str  # close | abort | settle
     attempt: int
     organisation: str
-    refused: Mapping[str, str] = field(default_factory=dict)  # of a vote to abort: whose updates are invalid, and why
+    refused: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -397,9 +401,9 @@ class Model(Record):
     included: tuple[str, ...]
     refused: Mapping[str, str]
     result: str | None
-    aggregate: str | None  # A, which opens the proofs of those in attested_by
-    attested_by: tuple[str, ...]  # the quorum at the moment of the commit
-    declarations: Mapping[str, int] = field(default_factory=dict)  # of the included, for the task's purpose
+    aggregate: str | None  # the digest of the summed updates, with which anyone can check the attestations' proofs
+    attested_by: tuple[str, ...]  # the validators whose attestations were counted in the commit
+    declarations: Mapping[str, int] = field(default_factory=dict)  # each included trainer's data declaration
     revoked: tuple[RevokedDeclaration, ...] = ()
 
 

@@ -72,7 +72,6 @@ def _string_formats(value: Any) -> frozenset[str]:
 
 
 def _render_function_section(contract: str, function: dict[str, Any], components: dict[str, Any]) -> str:
-    """Return the reference page's Markdown section on one contract function: description, access and arguments."""
     parameters = function["parameters"]
     names = ", ".join(
         parameter["name"] if parameter["required"] else f"[{parameter['name']}]" for parameter in parameters
@@ -165,7 +164,6 @@ def _describe_schema(schema: dict[str, Any]) -> str:
 
 
 def _describe_integer_schema(schema: dict[str, Any]) -> str:
-    """Describe the JSON Schema of an integer in a short phrase, such as "an integer from 1 to 10"."""
     if "minimum" not in schema:
         return "an integer"
     low, high = schema["minimum"], schema["maximum"]
@@ -176,7 +174,6 @@ def _describe_integer_schema(schema: dict[str, Any]) -> str:
 
 
 def _describe_string_schema(schema: dict[str, Any]) -> str:
-    """Describe the JSON Schema of a string in a short phrase: the name of its format, and any limits of its length."""
     if "maxLength" in schema:
         return f"{schema.get('description', 'text')}, {schema['minLength']} to {schema['maxLength']} characters"
     form: str = schema.get("description", "text")
@@ -184,7 +181,6 @@ def _describe_string_schema(schema: dict[str, Any]) -> str:
 
 
 def _render_record_section(name: str, schema: dict[str, Any]) -> str:
-    """Return the reference page's Markdown section on one record or response type: description, key and fields."""
     key = f"\nKey: `{schema['key']}`\n" if "key" in schema else ""
     rows = [
         f"| `{field}`{'' if needed else '?'} | {_escape_markdown_cell(_describe_schema(inner))} |"
@@ -200,7 +196,6 @@ def _render_record_section(name: str, schema: dict[str, Any]) -> str:
 
 
 def _escape_markdown_cell(text: str) -> str:
-    """Escape the vertical bars in a text, so that it can be one cell of a Markdown table."""
     return text.replace("|", "\\|")
 
 

@@ -1,4 +1,4 @@
-"""The identity of the installed rules: their release and the digest of their source.
+"""The identity of the installed contract code (the rules): its release and the digest of its source.
 
 Both go into the version of the chaincode's definition, such as ``0.4.0+15550f94…``, so Fabric counts only approvals
 of the same code.

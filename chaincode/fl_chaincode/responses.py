@@ -25,7 +25,7 @@ from fl_chaincode.records import (
     Update,
 )
 
-_READERS: dict[Any, Mapping[str, Callable[[Any], Any]]] = {}  # by class, made once
+_READERS: dict[Any, Mapping[str, Callable[[Any], Any]]] = {}  # a cache of each class's field parsers
 
 
 class Answer(Value):
@@ -45,14 +45,12 @@ def fields_of(kind: Any, value: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _json_parsers_by_field(kind: Any) -> Mapping[str, Callable[[Any], Any]]:
-    """Return, for each field of a response class, the function that converts its JSON value to the field's type."""
     hints = get_type_hints(kind)
     names = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else list(hints)
     return {name: _json_parser_for_type(hints[name]) for name in names}
 
 
 def _json_parser_for_type(hint: Any) -> Callable[[Any], Any]:
-    """Return a function that converts a JSON value to the Python type `hint`."""
     if hasattr(hint, "from_json"):
         read: Callable[[Any], Any] = hint.from_json
         return read

@@ -1,4 +1,8 @@
-"""The routing table: every contract function, with its argument decoders and access conditions."""
+"""The routing table: every contract function, with its argument decoders and access conditions.
+
+A `Query` only reads. A `Write` may require a `role` in the caller's certificate, and that its organisation is `active`,
+or, with `owner`, registered and not suspended. `optional` counts the last arguments that may be omitted.
+"""
 
 from collections.abc import Mapping
 from types import MappingProxyType

@@ -62,6 +62,8 @@ class _ProbeRun:
 def describe(what: str, decode: Callable[[str, Any], Any]) -> Schema:
     """Return the JSON Schema of the values that an argument decoder accepts."""
     schema, run = _run_decoder(what, decode, {})
+    # A field's path ends with ("properties", its name), so `path[:-2]` is the object that has the field. If that
+    # object's schema depends on the field's value, it is replaced by a "oneOf" of its variants.
     fields = {path: choices for path, choices in run.choices.items() if path[-2:-1] == ("properties",)}
     for path, choices in sorted(fields.items(), key=lambda item: -len(item[0])):  # the innermost first
         variants = [_subschema_at_path(_run_decoder(what, decode, {path: choice})[0], path[:-2]) for choice in choices]
@@ -79,8 +81,8 @@ def _run_decoder(what: str, decode: Callable[[str, Any], Any], chosen: Mapping[P
     probe = Probe(run)
     try:
         decode(what, probe)
-    except FLError:  # examples need not go together, once every field has been taken
-        if not any(len(path) <= 1 for path in run.closed):
+    except FLError:  # Example values may contradict each other, which is harmless once the outermost object is read.
+        if not any(len(path) <= 1 for path in run.closed):  # The outermost object's path has at most one item.
             raise
     return probe.schema, run
 
@@ -112,7 +114,6 @@ def _subschema_at_path(schema: Any, path: Path) -> Any:
 
 
 def _replace_subschema(schema: Schema, path: Path, value: Schema) -> None:
-    """Replace, in place, the part of a JSON Schema that is at `path` with `value`."""
     target = _subschema_at_path(schema, path)
     target.clear()
     target.update(value)

@@ -14,12 +14,12 @@ from hlf.chaincode import InvalidArgumentError, Response, Stub
 # A peer silently truncates a range after ledger.state.totalQueryLimit entries (100,000 by default). So a range with at
 # least this many entries is queried again, from after its last key.
 REQUERY_THRESHOLD = 100
-MAX_CACHED_KEYS, MAX_CACHED_CALL_LENGTH = 500, 500  # of a query whose keys are remembered
+MAX_CACHED_KEYS, MAX_CACHED_CALL_LENGTH = 500, 500  # limits of `QueryState`'s cache: keys, and characters of a call
 LOWEST_CHARACTER = "\x01"  # sorts before every character of a key
 
 _caller = lru_cache(1024)(Caller.from_creator)  # cached, because parsing a certificate is slow
 
-REFUSED = 400  # from 500 on a status means that the chaincode itself is broken
+REFUSED = 400  # the status of a rejected call; 500 and above would mean that the chaincode is broken
 
 
 class StubState:
@@ -69,9 +69,9 @@ class StubState:
 class QueryState(StubState):
     """The world state for a query, which prefetches the keys that the last query with the same arguments read.
 
-    Task status is polled, and each request to the peer takes as long as computing the rest of the response. Use this
-    class only if the peer says that it discards the call's read set: otherwise a query can be submitted as a
-    transaction, which would depend on every prefetched key.
+    This saves requests to the peer for polled queries such as tasks:Status. Use it only if the peer says that it
+    discards the call's read set (`Stub.asks`). Otherwise the query could be submitted as a transaction, whose read set
+    would include the prefetched keys, and so differ between endorsers.
 
     Args:
         stub: the chaincode stub of the call.
@@ -105,7 +105,7 @@ def _last_keys_of(call: tuple[str, ...]) -> dict[str, None]:
     return _cached_keys(call) if sum(map(len, call)) <= MAX_CACHED_CALL_LENGTH else {}
 
 
-@lru_cache(64)  # calls that are repeated; most others name a round, and are never made again
+@lru_cache(64)  # Only polled queries gain from this; most others name a round, and are never repeated.
 def _cached_keys(_call: tuple[str, ...]) -> dict[str, None]:
     """Return the ledger keys that a query with these arguments read last time, as the keys of a shared dictionary.
 
@@ -135,7 +135,6 @@ class FLChaincode:
         return Response.success(outcome.payload)
 
     def _dispatch(self, stub: Stub) -> Outcome:
-        """Read the function, arguments and caller from the chaincode stub, and run the contract call."""
         try:
             function, *arguments = stub.parameters or ("",)
         except InvalidArgumentError as error:

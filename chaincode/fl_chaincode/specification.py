@@ -1,6 +1,8 @@
 """The `Task` record and its parts: the specification that tasks:Create writes once and that never changes.
 
-Decimals are text of the form ``0.05``, because the world state holds no floats.
+Decimals are text of the form ``0.05``, because the world state holds no floats. A *masked* task uses secure
+aggregation, and a *blob* is a file outside the ledger. A field in `ABSENT` is omitted from the JSON while it is None.
+The contract only validates and stores the fields marked "SDK"; the organisations' own programs apply them.
 """
 
 import dataclasses
@@ -70,8 +72,8 @@ class Options(Value):
 class ModelSpec(Value):
     """A task's model and the digest of its initial weights: ``{"kind", "architecture", "loss", "initial", "size"}``."""
 
-    kind: str  # whose architecture it is, "keras" or a numpy model's name
-    architecture: str  # that kind's own JSON text
+    kind: str  # the kind of model, such as "keras", which decides how `architecture` is read
+    architecture: str  # JSON text
     loss: str
     initial: str  # digest of the blob with the initial weights
     size: int  # bytes of that blob
@@ -83,7 +85,7 @@ SETTINGS = ("momentum", "beta_1", "beta_2", "epsilon", "weight_decay")
 FEDPROX, SCAFFOLD = ALGORITHMS = ("fedprox", "scaffold")
 
 SCAFFOLD_RULE = 2
-"""The newest version of SCAFFOLD's correction, which new tasks name."""
+"""The newest version of SCAFFOLD's drift correction, which new tasks have in `training.v`."""
 
 
 @dataclass(frozen=True)
@@ -106,7 +108,7 @@ class TrainingSpec(Value):
     beta_2: Fraction | None = None
     epsilon: Decimal | None = None
     weight_decay: Decimal | None = None
-    algorithm: str | None = None  # against the drift of trainers with different data
+    algorithm: str | None = None  # fedprox or scaffold, which limit the drift of trainers with different data
     mu: Decimal | None = None  # how strongly fedprox pulls the weights back to the round's model
     decay: Fraction | None = None  # the learning rate is multiplied by it after every `decay_every` models
     decay_every: int | None = None
@@ -129,7 +131,7 @@ class ServerSpec(Options):
 
     step: str
     learning_rate: Decimal
-    momentum: Fraction | None = None  # at 1 and above, the past never fades
+    momentum: Fraction | None = None  # below 1, so that earlier updates fade
     beta_1: Fraction | None = None
     beta_2: Fraction | None = None
     epsilon: Decimal | None = None
@@ -256,7 +258,7 @@ class ScoringSpec(Value):
 
 
 MASKING = 2
-"""The newest version of masks, which new tasks name."""
+"""The newest version of the secure aggregation protocol, which new tasks have in `masking.v`."""
 
 
 @dataclass(frozen=True)
@@ -291,7 +293,7 @@ class PrivacySpec(Value):
 class CrossingSpec(Value):
     """The setting ``{"v":1}``, which marks a task as a linked analysis (vertical federated learning).
 
-    In such a task, four trainers run a multi-party computation and post the digests of their messages on the ledger.
+    In such a task, four parties run a multi-party computation and post the digests of their messages on the ledger.
     `v` is the version of that protocol.
     """
 
@@ -314,8 +316,8 @@ class StopSpec(Value):
 
     ABSENT = ("v",)
 
-    metric: str  # the name under which validators open it, such as "loss"
-    direction: str  # whether less of it is better, or more
+    metric: str  # the name under which validators reveal it, such as "loss"
+    direction: str  # "min" if lower values are better, else "max"
     target: int | None  # stop when a model is at least as good
     patience: int | None  # stop after this many models in a row without improvement
     min_delta: int  # the smallest gain that counts as an improvement
@@ -373,38 +375,38 @@ class Task(Record):
     q: int
     k: int  # how many are selected for a round
     min_updates: int
-    rounds: int  # R: the task ends when so many models are committed
-    patience_s: int  # seconds after which processes vote; no rule looks at a clock
+    rounds: int  # the task ends when this many models are committed
+    patience_s: int  # SDK: seconds that validators wait for others before they vote to go on without them
     model: ModelSpec
     training: TrainingSpec
     server: ServerSpec
     quantisation: QuantisationSpec
-    max_examples: int
+    max_examples: int  # the largest weight of an update
     aggregation: AggregationSpec
     scoring: ScoringSpec
-    budget: int
-    horizon_rounds: int  # blobs are kept so many rounds
+    budget: int  # the reward budget, in tokens
+    horizon_rounds: int  # SDK: for how many rounds blobs are kept
     sponsor: str
     purpose: str | None = None  # trainers must have declared data for it
     stop: StopSpec | None = None
-    data: str | None = None  # the meaning of the tables' columns: JSON text that no rule reads
+    data: str | None = None  # JSON text that describes the tables' columns; the contract never parses it
     start: str | None = None  # "joined": the first round opens when all trainers have joined; unset: at once
     masking: MaskingSpec | None = None  # secure aggregation: trainers join with keys, whatever `start` says
-    metrics: tuple[str, ...] | None = None  # what validators measure beside the loss; no rule reads it
-    worst: int | None = None  # a model with more than so many times its base's loss is not attested; no rule reads it
+    metrics: tuple[str, ...] | None = None  # SDK: what validators measure besides the loss
+    worst: int | None = None  # SDK: validators do not attest a model whose loss grew by more than this factor
     privacy: PrivacySpec | None = None  # DP-SGD, charged to the trainers' privacy budgets for the purpose
-    crossing: CrossingSpec | None = None  # a linked analysis: each trainer brings different columns, or none
-    worth: str | None = None  # "none": no benefit task evaluates its models at the end; no rule reads it
+    crossing: CrossingSpec | None = None  # a linked analysis: each party has different columns, or none
+    worth: str | None = None  # SDK: "none" omits the final comparison with each organisation's own model
     series: str | None = None  # the first analysis, which this one repeats: see repeated_analyses.py
-    seed: int | None = None  # replaces the id in the selection of trainers and in the order of their examples
-    own: tuple[str, ...] | None = None  # patterns of the weights that stay with each trainer; no rule reads them
-    sending: str | None = None  # "sealed": an update takes one transaction: see single_step_updates.py
-    bits: int | None = None  # the width of an update's values: 8 if plain, 16 if masked; unset: 32; no rule reads it
+    seed: int | None = None  # replaces the ID as the seed of public random choices; see `lot`
+    own: tuple[str, ...] | None = None  # SDK: name patterns of the weights that each trainer keeps for itself
+    sending: str | None = None  # "sealed": an update takes one transaction instead of commit and reveal
+    bits: int | None = None  # SDK: the width of an update's values: 8 if unmasked, 16 if masked; None means 32
 
     def bits_for(self, j: int) -> int:
         """Return the width of the values in the updates for model `j`.
 
-        Masks with 16 bits take their scale from the last committed change, so the first model needs 32.
+        Masked updates with 16 bits are scaled by the model's previous change. The first model has none, so it needs 32.
         """
         return 32 if self.bits is None or (self.masking is not None and j == 1) else self.bits
 

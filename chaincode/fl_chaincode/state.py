@@ -1,8 +1,8 @@
 """The contract's access to the world state: the `State` protocol, and typed readers and writers of records.
 
-`State` is the boundary: the chaincode's shell implements it over the peer, `memory.MemoryState` in memory. Rules never
-hold one. A query gets a `Reader` (records by key, ranges and histories), a writing function a `Writer` (records by key,
-and writes, but no ranges: a range in a writing transaction would conflict with everything written into it).
+`server.StubState` implements `State` over a peer, and `memory.MemoryState` in memory. Contract functions never use it
+directly. A query gets a `Reader`: records by key, ranges and histories. A writing function gets a `Writer`, which has
+no ranges, because any concurrent write into a scanned range would invalidate the transaction.
 
 A transaction cannot read its own writes: Fabric answers every read from the state before the transaction.
 """

@@ -1,4 +1,8 @@
-"""The ledger records of a task other than its rounds: current state, joins, cancellations, elections, validations."""
+"""The ledger records of a task other than its rounds: current state, joins, cancellations, elections, validations.
+
+Each docstring gives the record's key and JSON, where `msp` is an MSP ID. `j` numbers a task's models, and the `sponsor`
+is its creator. A field in `ABSENT` is omitted from the JSON while it is None.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -27,13 +31,13 @@ class Head(Record):
     status: str  # running | finished | cancelled
     round: int  # the newest round
     j: int  # how many models are committed
-    model: str  # digest of model j, the base of the newest round while the task runs
-    state: str | None  # digest of its server state; null for the initial model
+    model: str  # digest of model j, from which the current round starts
+    state: str | None  # digest of the server optimiser's state; null for the initial model
     unsettled: tuple[int, ...]  # committed rounds without a settlement, ascending
     counted: int = 0  # the models up to this one have been judged by the stop rule
     best: int | None = None  # the best value of its metric among them
     best_j: int | None = None  # the first model that had it
-    stopped: str | None = None  # why the task is to end with the round that runs now
+    stopped: str | None = None  # once it is set, no further round opens
 
 
 @dataclass(frozen=True)
@@ -56,7 +60,7 @@ class Cancellation(Record):
 class Join(Record):
     """``join/<task>/<msp>``: ``{"task","participant","approval"}``: a trainer has joined a task that waits for it.
 
-    `approval` is a keyed hash of the organisation's internal decision to take part; absent if it gave none.
+    `approval` is an HMAC of the page on which the organisation approved the task; absent if it gave none.
     """
 
     PREFIX = "join"
@@ -89,7 +93,7 @@ class Masking(Record):
         public: its X25519 public key for this task, as 64 hex digits.
         num_examples: its weight in every round.
         table: the version of its data, which rises when it has new patients (see repeated_analyses.py); absent for 1.
-        approval: a keyed hash of the organisation's internal decision to take part; absent if it gave none.
+        approval: an HMAC of the page on which the organisation approved the task; absent if it gave none.
     """
 
     PREFIX = "masking"

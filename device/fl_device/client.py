@@ -33,7 +33,7 @@ _LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 _KINDS = ("numpy-mlp", COUNTS)
 
 
-class Busy(Exception):  # noqa: N818 - no error: the service asks for patience
+class Busy(Exception):  # noqa: N818 - a request to retry, not an error
     """The service asks the device to retry later.
 
     Attributes:

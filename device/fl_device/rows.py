@@ -11,7 +11,7 @@ EMPTY, HEADERS, NOTES = "empty rows", "repeated headers", "notes"
 
 _NUMERIC = re.compile(r"[^a-z]*")
 _LINE_END = re.compile(r"\r\n?|\n")
-_MAX_SHORT_SHARE = 0.1  # Up to this share of the records, rows with too few cells are suspicious.
+_MAX_SHORT_SHARE = 0.1  # Short rows are suspicious if at most this share of the records are short.
 
 
 def classify_row(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | None:
@@ -26,7 +26,7 @@ def classify_row(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | 
     filled = sum(map(bool, words))
     if not filled:
         return EMPTY
-    if any(list(words) == list(row) for row in above):  # A logger writes it again whenever it restarts.
+    if any(list(words) == list(row) for row in above):  # A data logger repeats its header after a restart.
         return HEADERS
     return NOTES if filled == 1 and len(words) > 2 else None
 

@@ -75,7 +75,7 @@ class Table:
         records = _parse_table(path, text, columns)
         mark = _decimal_mark(records, columns, decimal)
         self._columns = columns
-        read: list[Float64] = []  # numbers in units of their last decimal, or codes of levels; NaN if missing
+        read: list[Float64] = []  # per column: fixed-point numbers or category codes; NaN if missing
         for column in columns:
             position, unit = records.places[column["name"]]
             cells = records.column(position)
@@ -279,7 +279,7 @@ def _are_records(found: _ParsedTable, read: list[Float64], columns: list[dict[st
         if is_sparse[index] or row[0] == found.above[0][0]:
             words[index] = [heading(cell) for cell in row]
             keep[index] = classify_row(words[index], above) is None
-    places = [index for index, width in enumerate(found.widths) if width]  # As in the SDK, empty lines are no rows.
+    places = [index for index, width in enumerate(found.widths) if width]  # The SDK also skips empty lines.
     if places:
         levels = {heading(word) for column in columns if column["kind"] == "category" for word in column["words"]}
         filled = found._replace(rows=[found.rows[index] for index in places])
@@ -383,7 +383,6 @@ def _to_fixed_point(column: dict[str, Any], word: str, unit: Any) -> int:
 
 
 def _is_in_range(column: dict[str, Any], steps: int) -> bool:
-    """Return whether a fixed-point value lies within the column's lower and upper bounds."""
     return bool(column["low"] <= steps <= column["high"])
 
 

@@ -53,7 +53,7 @@ _LETTERS = re.compile(r"[^\W\d_]+")
 _SNIFF_BYTES = 4096  # enough to decide whether a file is text
 _CHUNK = 1 << 20
 _MAX_WORDS = 1000
-_SAMPLE = 1 << 16  # bytes that show the script
+_SAMPLE = 1 << 16  # bytes examined to detect a non-Latin script
 _LATIN = re.compile(rb"^[A-Za-z]|[A-Za-z]{2}")  # the second byte of an East Asian character may look like one letter
 _NO_ASCII = re.compile(rb"[\x80-\xff]{3}|^[\x80-\xff]{2}$")
 _FOREIGN = re.compile(r"[^\0-\x7f]+")
@@ -61,9 +61,9 @@ _ZERO_RUN = re.compile(rb"\0{4,}")
 """A run of zero bytes, which a power cut leaves where a program was writing."""
 _CONTROLS = re.compile(rb"[\0-\x08\x0e-\x1a\x1c-\x1f]")
 _WORD = re.compile(rb"[A-Za-z\x80-\xff]*[\x80-\xff][A-Za-z\x80-\xff]*")
-_EDGE_PUNCTUATION = " \u00a0‘’‚“”„…•«»‹›–—°€£¥§©®™²³±¼½¾×÷¿¡·"  # noqa: RUF001 - signs that stand before or behind words
+_EDGE_PUNCTUATION = " \u00a0‘’‚“”„…•«»‹›–—°€£¥§©®™²³±¼½¾×÷¿¡·"  # noqa: RUF001 - punctuation around words
 _NO_LETTER = "\u02c6"  # a modifier circumflex, which Python counts as a letter
-_INNER_PUNCTUATION = re.compile("’|[–—](?=[A-ZÀ-Þ])")  # noqa: RUF001 - signs that stand within them
+_INNER_PUNCTUATION = re.compile("’|[–—](?=[A-ZÀ-Þ])")  # noqa: RUF001 - punctuation within words
 
 
 _BETWEEN_BLANKS = re.compile(r'"(?:[^"]|"")*"|[^\s"]+')
@@ -160,7 +160,7 @@ def _non_utf8_sample(file: BinaryIO) -> bytes:
             decoder.decode(chunk)
         decoder.decode(b"", final=True)
     except UnicodeDecodeError as error:
-        line = error.object.rfind(b"\n", 0, error.start) + 1  # a character of two bytes must not be cut
+        line = error.object.rfind(b"\n", 0, error.start) + 1  # Start at a line, so no character is cut in two.
         return error.object[line:] + file.read(_CHUNK)
     return b""
 
@@ -172,7 +172,7 @@ def _guess_non_latin_encoding(text: bytes, known: str) -> str | None:
     words = set(_WORD.findall(text))
     scores: dict[str, tuple[int, float]] = {}
     wanted = {word for word in _LETTERS.findall(known.casefold()) if not word.isascii()}
-    # in Latin letters, nearly every word has plain letters beside those with accents
+    # In a Latin script, nearly every word with an accented letter also has ASCII letters.
     latin = sum(_LATIN.search(word) is not None for word in words)
     pure = sum(_NO_ASCII.search(word) is not None for word in words)
     long = sum(len(word) > 3 and _LATIN.search(word) is None for word in words)

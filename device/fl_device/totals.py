@@ -1,6 +1,6 @@
 """Detect a table's summary rows, such as "Total" or "Ward A Average", so that they are not read as records.
 
-Devices, the SDK and drafts share this rule.
+The SDK uses this module too, when it reads a table or infers a schema.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ _LABELS = (
     "total general,moyenne générale,合计,合計,小计,小計,总计,總計,総計,平均值,总计平均值"
 )
 _CERTAIN = {*_LABELS.split(","), *(f"grand {word}" for word in TOTALS)}
-"""Labels that no record has."""
+"""Labels that mark a summary row, and are not expected as data values."""
 _WORDS = TOTALS | {"ergebnis", "result", "汇总", "集計", "平均值"}
-_NAMES = {"max", "min", "media", "nombre", "count", "suma", "somma"}  # These are names or values, too.
+_NAMES = {"max", "min", "media", "nombre", "count", "suma", "somma"}  # These can also be names or data values.
 _UNAMBIGUOUS_WORDS = TOTALS - _NAMES
 _HINTS = tuple({word.split()[-1] for word in (*_CERTAIN, *_WORDS)})
 _LAST_ROWS = 5  # rows at the end of a table that may be totals
@@ -75,7 +75,7 @@ class Totals:
             >= _MIN_TEXT_SHARE * len(filled)
         ]
         self._is_number, self._values = is_number, set(values)
-        self._in_records: set[tuple[int, str]] = set()  # Position and text of labels that whole records have.
+        self._in_records: set[tuple[int, str]] = set()  # (column, text) of labels also seen in ordinary records
         self._above: Row = ()
 
     def among(
@@ -197,7 +197,7 @@ class Totals:
             count: The number of rows in that chunk.
             later: Function that returns the table's rows after that chunk.
         """
-        room = _LAST_ROWS - (count - indices[0])  # for rows after this stretch
+        room = _LAST_ROWS - (count - indices[0])  # how many rows may still follow this chunk
         if len(indices) > 1 or room < 0 or (indices[0] < 2 and not self._above):
             return False
         return next(islice((row for row in later() if any(map(word_of, row))), room, None), None) is None

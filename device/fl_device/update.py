@@ -49,8 +49,8 @@ def train(work: dict[str, Any], model: bytes, x: npt.NDArray[Any], y: npt.NDArra
             raise DeviceError("FL-TRAIN-DIVERGED", "training diverged: the weights are not finite any more")
         np.subtract(before, after, out=after)  # in place, to save memory
         np.clip(after, -limit, limit, out=after)
-        np.multiply(after, 2.0 ** work["f"], out=after)  # exact: a power of two only shifts
-        update[start : start + before.size] = np.rint(after, out=after).reshape(-1)  # halves to even
+        np.multiply(after, 2.0 ** work["f"], out=after)  # exact, because the factor is a power of two
+        update[start : start + before.size] = np.rint(after, out=after).reshape(-1)  # rounds halves to even
         start += before.size
     return update.tobytes()
 

@@ -7,7 +7,7 @@ import unicodedata
 
 _INVISIBLE = re.compile("[\u00ad\u200b-\u200f\u202a-\u202e\u2060-\u2064\ufeff\x00]")
 _SIGNS = "%‰°"  # A unit can consist of one of these.
-_NEGATIVE = re.compile(r"\(([0-9][0-9.,' ]*)\)|([0-9][0-9.,' ]*)(?<![.,])-")  # "12,-" is a round price
+_NEGATIVE = re.compile(r"\(([0-9][0-9.,' ]*)\)|([0-9][0-9.,' ]*)(?<![.,])-")  # "12,-" is a price, not negative
 _WHOLE = re.compile(r"(-?[0-9]+)\.0+")
 
 

@@ -235,7 +235,6 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
 
 
 def _drop_refused_updates(updates: Sequence[UpdateInput], refused: Mapping[str, str]) -> list[UpdateInput]:
-    """Return the updates whose authors are not in `refused`, the mapping of rejected participants."""
     return [update for update in updates if update.participant not in refused]
 
 

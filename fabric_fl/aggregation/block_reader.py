@@ -65,7 +65,7 @@ class UpdatePass:
         self.num_examples = tuple(sum(update.num_examples for update in row) for row in rows)
         self._bound = inputs.bound
         admissible = (update.num_examples for update in updates if 1 <= update.num_examples <= inputs.max_examples)
-        quantisation.check_capacity(sum(admissible), inputs.bound)  # an update of any other count is refused
+        quantisation.check_capacity(sum(admissible), inputs.bound)  # Updates with any other count are rejected.
         self.step = server_step(inputs.server)
         with ExitStack() as stack:
             self.start = stack.enter_context(closing(StartStream(inputs)))

@@ -27,7 +27,7 @@ ANY_SALT = "0" * 64
 _SALT = re.compile(rb'"salt":"[0-9a-f]{64}"')
 _BITS = re.compile(rb'"bits":"(8|16)"')
 PACKED = 64
-"""How many values of an update with 8 bits share a shift."""
+"""In an update with 8 bits, this many values share one shift: the exponent of the power of two that scales them."""
 DTYPES: dict[str, np.dtype[Any]] = {
     "F32": np.dtype("<f4"),
     "F64": np.dtype("<f8"),
@@ -203,8 +203,9 @@ def state_header(layout: Layout, slots: tuple[str, ...]) -> Header:
 def stored_layout(layout: Layout, bits: int) -> Layout:
     """Return the names and shapes of the tensors in the file of an update to a model with this layout.
 
-    With 8 bits, there is one tensor of int8, whose rows are a shift followed by 64 values. With 16 bits, there are two
-    of int16: a shift for each of the model's tensors, and all values. With 32 bits, they are the model's own.
+    A stored value is multiplied by 2^shift when it is read. With 8 bits, the file has one int8 tensor, in which each
+    row is a shift followed by 64 values. With 16 bits, it has two int16 tensors: one shift for each of the model's
+    tensors, and all values. With 32 bits, it has the model's layout.
     """
     return layout if bits == 32 else _narrow_layout(bits, len(layout.names), layout.size)
 
@@ -401,7 +402,6 @@ def _parse_shares_metadata(header: Header) -> UpdateHeader:
 
 
 def _require_blob_type(blob: Blob, kind: type[_B]) -> _B:
-    """Return a decoded model, update or state if it is an instance of `kind`; raise BlobError otherwise."""
     if not isinstance(blob, kind):
         raise BlobError(f"a {type(blob).__name__}, where a {kind.__name__} is needed", code=HEADER)
     return blob

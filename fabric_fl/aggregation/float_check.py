@@ -38,5 +38,4 @@ def require_subnormals() -> None:
 
 
 def _float64_array_from_bits(bits: int) -> np.ndarray[tuple[int], np.dtype[np.float64]]:
-    """Return a float64 array in which every element has this 64-bit pattern."""
     return np.full(_LENGTH, bits, np.uint64).view(np.float64)

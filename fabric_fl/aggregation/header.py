@@ -3,7 +3,8 @@
 A file is the header's length (8 bytes, little-endian), the header, and the tensors' bytes one after the other. The
 header is JSON with sorted keys and no spaces, padded with spaces to a multiple of 8; every tensor has the same dtype,
 offsets follow from the order of names, and `__metadata__` says what kind of blob it is. Any safetensors library reads
-such a file. We write our own because libraries are free to order and pad as they like, and digests are not.
+such a file. This module writes it itself, because a library may order and pad differently, which would change the
+digest.
 
 References:
     https://huggingface.co/docs/safetensors (format)
@@ -150,7 +151,6 @@ def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _reject_non_integer(text: str) -> NoReturn:
-    """Raise ValueError for a float, NaN or infinity in a JSON header, where only integers are allowed."""
     raise ValueError(f"{text[:40]} is not an integer")
 
 

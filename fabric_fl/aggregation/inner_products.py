@@ -77,5 +77,4 @@ class Products:
 
 
 def _row_dot_products(left: Float64, right: Float64) -> Float64:
-    """Return the dot product of each row of `left` with the same row of `right`."""
     return np.array([np.dot(a, b) for a, b in zip(left, right, strict=True)])

@@ -55,8 +55,7 @@ class RoundInputs:
         server: Specification of the task's server optimiser; see `server_step`.
         rule: Specification of the task's aggregation rule; see `robust_rule`.
         groups: With secure aggregation, each group's members and their weights. Only complete groups are summed.
-        pieces: In vertical federated learning, the length of each secret share, by participant and name; see
-            secret_shares.py.
+        pieces: In a linked analysis, the length of each secret share, by party and name; see secret_shares.py.
         is_salted: Whether each update file has a random salt in its header, because its digest is published before the
             file (`sending: sealed`).
         bits: The width of the values in this round's updates; see `Task.bits_for`.
@@ -89,7 +88,7 @@ class RoundInputs:
         )
 
     def pieces_layout(self, participant: str) -> Layout:
-        """Return the names and shapes of the secret shares that a participant sends in vertical federated learning."""
+        """Return the names and shapes of the secret shares that a party sends in a linked analysis."""
         return layout_of(self.pieces[participant])
 
     def file_header(self, update: UpdateInput, layout: Layout) -> Header | None:
@@ -147,7 +146,7 @@ def header_of(
         layout: Names and shapes of the model's tensors.
         bound: The task's largest allowed magnitude of a quantised value.
         groups: With secure aggregation, each group's members and their weights.
-        pieces: In vertical federated learning, the length of each secret share, by participant and name.
+        pieces: In a linked analysis, the length of each secret share, by party and name.
     """
     if pieces:
         known = header.participant in pieces
@@ -161,7 +160,6 @@ def header_of(
 
 
 def _first_participant(row: tuple[UpdateInput, ...]) -> str:
-    """Return the MSP ID of the author of a masking group's first update, as a sort key."""
     return row[0].participant
 
 

@@ -29,13 +29,14 @@ _T = TypeVar("_T")
 _LARGEST = 127
 _MOST_BY_SHIFT = _LARGEST << np.arange(MAX_PACKED_SHIFT, dtype=np.int64)
 _MARGINS = (2.0**-12, 2.0**-9, 2.0**-6, 2.0**-3, 1.0)
-"""By how much more than its excess an update is shortened in each attempt. The last gives zeros, which always fit."""
+"""The extra fraction by which each attempt shrinks an update that exceeds the norm bound. The last gives zeros."""
 
 
 def random_rounding(header: UpdateHeader) -> Callable[[Float64], Float64]:
-    """Return a function that rounds arrays at random, in place, with a seed from the update's public facts.
+    """Return a function that rounds arrays at random, in place, with a seed from the update's public metadata.
 
-    The seed has neither the round nor the task, so a restart, a repeated round and a repeated task round alike.
+    The seed depends only on the base model and the participant, so rounding is the same after a restart, and in a
+    repeated round or task.
     """
     generator = np.random.default_rng(int(H("fl/rounding/v1", header.base, header.participant), 16))
 
@@ -77,7 +78,7 @@ def packed_update(
     """Return an update with 8 bits for each weight, and a shift for each block of 64.
 
     Args:
-        header: The update's facts, with `bits` 8.
+        header: The update's metadata, with `bits` 8.
         q: The quantised update, int32, within ±bound.
         bound: The task's largest magnitude of a quantised value.
         limit: The largest sum of squares that the task's norm bound allows; None without one.

@@ -154,6 +154,5 @@ class _Run:
         self._waiting -= 1
 
     def _wake_waiting_threads(self) -> None:
-        """Wake the threads that wait for another thread's progress in the pipeline, if there are any."""
         if self._waiting:
             self._changed.notify_all()

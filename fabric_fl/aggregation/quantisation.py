@@ -93,7 +93,7 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
 def advice_for(largest: float, smallest: float | None = None) -> str:
     """Return a remedy that names the `quantisation` for updates with this largest and smallest change that matter.
 
-    It leaves room for changes that are 16 times as large, and resolves the smallest one in at least 16 steps.
+    The suggestion has room for 16 times the largest change, and its step is at most 1/16 of the smallest.
     """
     f = min(52, math.floor(math.log2(USUAL_BOUND / 16) - math.log2(largest)))
     if f < 0 or (smallest is not None and smallest * 2.0**f < 16):

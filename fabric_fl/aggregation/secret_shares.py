@@ -1,10 +1,11 @@
-"""Add up the additive secret shares of totals in a round of vertical federated learning (a linked analysis).
+"""Add up the secret shares in a round of a linked analysis (vertical federated learning).
 
-The code calls the shares "pieces".
+No party may see another's values, so each total is split into shares: random-looking numbers that add up to it modulo
+2^64. The code calls them "pieces".
 
-There are four updates, and two of them hold each share. The two copies must agree. The shares of a total add up to it
-modulo 2^64, and the model stores the totals as base-256 digits. docs/crossing-protocol.md defines the totals; this
-module treats them as named arrays.
+Each of the four parties sends one update. Every share is sent by two parties, so one party cannot falsify it: the two
+copies must agree. The round's model stores the totals as base-256 digits, which float32 holds exactly.
+docs/crossing-protocol.md defines the totals; this module treats them as named arrays.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ def aggregate_shares(inputs: RoundInputs, directory: Path) -> AggregationResult:
 
 
 def _read_shares(inputs: RoundInputs, update: UpdateInput, refused: dict[str, str]) -> Mapping[str, UInt64] | None:
-    """Read the secret shares in one party's update file for vertical federated learning, and return them by name.
+    """Read the secret shares in one party's update file, and return them by name.
 
     If the file has the wrong size or header, add the party and a rejection code to `refused`, and return None.
     """

@@ -168,7 +168,6 @@ class FedYogi(FedAdam):
 
 
 def _exponential_moving_average(beta: float, before: Float64, now: Float64) -> Float64:
-    """Return beta * before + (1 - beta) * now, elementwise."""
     average = beta * before
     average += (1.0 - beta) * now
     return average

@@ -1,6 +1,6 @@
 """The sizes of a task's updates before any exists: the usual range of their values, and estimates of their bytes.
 
-Commands about the ledger import this module and do without numpy, so whatever loads that is imported on use.
+Ledger commands import this module and must not load numpy, so modules that need numpy are imported on use.
 """
 
 from __future__ import annotations

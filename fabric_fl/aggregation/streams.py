@@ -249,6 +249,5 @@ def _open_or_raise_unavailable(blob: BlobFile) -> FileIO:
 
 
 def _blob_unavailable_error(blob: BlobFile, why: str) -> AggregationError:
-    """Return the `AggregationError` that says why a file is not the model, state or update that was expected."""
     message = f"{blob.path} is not the blob {blob.digest[:16]}…: {why}"
     return AggregationError(message, code="FL-AGGREGATE-UNAVAILABLE", remedy="Fetch the blob again.")

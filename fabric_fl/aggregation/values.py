@@ -1,6 +1,6 @@
 """The reader of an update's values, which turns the bytes after a file's header into int32 in flat order.
 
-It alone knows how many bytes a value has, so the sum, the robust rules and the scores work alike with all widths.
+Only this module knows how many bytes a value has, so sums, robust rules and scores work with all widths.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class ValueReader:
     def __init__(self, fill: Callable[[memoryview], None], bits: int, layout: Layout) -> None:
         self._fill = fill
         self._bits = bits
-        self._rest: Int32 = np.empty(0, np.int32)  # what the last slice left of a block with 8 bits
+        self._rest: Int32 = np.empty(0, np.int32)  # unread values of the last 8-bit block
         self.shifts = self._next_int16(len(layout.names)) if bits == 16 else None
 
     def read(self, values: Int32) -> None:
@@ -51,7 +51,6 @@ class ValueReader:
             self._read_blocks(values)
 
     def _next_int16(self, count: int) -> npt.NDArray[np.int16]:
-        """Return the file's next `count` numbers of two bytes."""
         numbers = np.zeros(count, "<i2")
         self._fill(numbers.view(np.uint8).data)
         return numbers

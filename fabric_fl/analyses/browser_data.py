@@ -58,10 +58,7 @@ def recomputation_metadata(study: Study, model: Model, report: Report) -> dict[s
 
 
 def _legacy_regression_metadata(study: Regression, _model: Model, report: Report) -> dict[str, Any]:
-    """Return the scaling and options of a regression in the old task format, for the script that verifies it.
-
-    The script runs in a browser, and recomputes the coefficients from the sums in the committed model.
-    """
+    """Return the scaling and options of a regression in the old task format, for the script that verifies it."""
     center, scale = _scaling(study)
     return {
         "how": "regression",
@@ -76,10 +73,7 @@ def _legacy_regression_metadata(study: Regression, _model: Model, report: Report
 
 
 def _regression_metadata(study: FederatedRegression, model: Model, report: Report) -> dict[str, Any]:
-    """Return a regression's layout, scaling and contrasts, for the script that verifies its results in a browser.
-
-    The script needs them to recompute the coefficient table from the sums in the committed model.
-    """
+    """Return a regression's layout, scaling and contrasts, for the script that verifies its results in a browser."""
     fit = fit_of(study, model)
     records = [record for record in report.records if record["term"] != "intercept"]
     rows = [
@@ -149,10 +143,7 @@ def _time_grid_metadata(mix: StandardisedCurves, known: Known) -> dict[str, Any]
 
 
 def _weighted_curves_metadata(study: WeightedCurves, model: Model, _report: Report) -> dict[str, Any]:
-    """Return the layout and time grid of weighted Kaplan-Meier curves, for the script that verifies them in a browser.
-
-    The script needs them to recompute the curves from the sums in the committed model.
-    """
+    """Return the layout and time grid of weighted Kaplan-Meier curves, for verification in a browser."""
     known = study.known(model)
     mix = study.mix(known)
     layout = {"length": study.length, "stages": _stage_layouts(study.stages), "groups": mix.compared.groups}
@@ -160,10 +151,7 @@ def _weighted_curves_metadata(study: WeightedCurves, model: Model, _report: Repo
 
 
 def _legacy_survival_metadata(study: Survival, _model: Model, _report: Report) -> dict[str, Any]:
-    """Return the groups and time steps of Kaplan-Meier curves in the old task format, for their verification script.
-
-    The script runs in a browser, and recomputes the curves from the counts in the committed model.
-    """
+    """Return the groups and time steps of Kaplan-Meier curves in the old task format, for their verification script."""
     return {"how": "curves", "groups": study.groups, "steps": study.steps, "step": study.step}
 
 
@@ -173,10 +161,7 @@ def _pooled_curves_metadata(study: Curves, model: Model, report: Report) -> dict
 
 
 def _life_table_metadata(study: LifeTable, model: Model, _report: Report) -> dict[str, Any]:
-    """Return a life table's number of groups and step end times, for the script that verifies it in a browser.
-
-    The script needs them to recompute the survival curves from the counts in the committed model.
-    """
+    """Return a life table's number of groups and step end times, for the script that verifies it in a browser."""
     shared_state, _ = study.unpack_model(model)
     ends = study.borders[study.steps(shared_state) + 1] / 10.0**study.time.decimals
     return {
@@ -188,10 +173,7 @@ def _life_table_metadata(study: LifeTable, model: Model, _report: Report) -> dic
 
 
 def _legacy_summary_metadata(study: Summary, _model: Model, _report: Report) -> dict[str, Any]:
-    """Return the variables and scaling of summary statistics in the old task format, for the script that verifies them.
-
-    The script runs in a browser, and recomputes the statistics from the sums in the committed model.
-    """
+    """Return the variables and scaling of summary statistics in the old task format, for verification in a browser."""
     rows = [
         {"term": factor.name, "place": place, "sign": 1, "gap": None, "base": None}
         | {"center": factor.center, "scale": factor.scale}
@@ -211,10 +193,7 @@ def _summary_metadata(study: Description, model: Model, _report: Report) -> dict
 
 
 def _trees_metadata(study: Trees, model: Model, report: Report) -> dict[str, Any]:
-    """Return the hyperparameters and features of boosted trees, for the script that verifies them in a browser.
-
-    The script needs them to recompute the feature importances, or the scorecard, from the committed model.
-    """
+    """Return the hyperparameters and features of boosted trees, for the script that verifies them in a browser."""
     layout: dict[str, Any] = {name: getattr(study, name) for name in ("trees", "depth", "bins", "rate", "penalty")}
     layout |= {
         "how": "trees",

@@ -110,7 +110,6 @@ def calculator_of(study: Study, model: Model) -> Calculator:
 
 
 def _no_calculator_error(message: str) -> StudyError:
-    """Return the error for a model from which no risk calculator can be built."""
     return StudyError(message, code="FL-CALCULATOR", remedy="`fabric-fl results TASK` shows what it has found.")
 
 
@@ -199,7 +198,7 @@ def _trees_calculator(study: Trees, grown: Ensemble) -> Calculator:
         place = places[feature.column.name]
         if feature.is_number:
             return ("from" if side else "below"), place, feature.limit(last)
-        if last == 0:  # splits off the missing values
+        if last == 0:  # This split separates the missing values from all others.
             return ("known" if side else "missing"), place
         return ("is" if side else "other"), place, 1 if feature.level is None else feature.level
 

@@ -30,7 +30,7 @@ Secret = npt.NDArray[np.uint8]
 FLOW = "flow"
 """The option with which new analyses count who was excluded. Analyses by earlier versions lack it."""
 STEP = "step"
-"""The metric by which an iterating analysis ends."""
+"""The name of the metric that ends an iterative analysis: the length of its last step, in standard errors."""
 
 
 class Study(ABC):
@@ -208,7 +208,7 @@ class Study(ABC):
         """Return the names of the table columns that the analysis uses, except the outcome and the follow-up time."""
         known = [column.name for column in self.terms.schema.columns]
         named = self.fields.get("columns")
-        if named is None:  # Curves read at most a group column; trees read all.
+        if named is None:  # By default, survival curves use only their `by` column, and other analyses use all.
             named = [self.fields.get("by")] if self.kind == "survival" else known
         parts = [part for name in named if name for part in ([name] if name in known else name.split(":"))]
         return tuple(name for name in dict.fromkeys(parts) if name not in (self.target.name, self.fields.get("time")))

@@ -111,6 +111,5 @@ class Options:
             raise StudyError(f"a model of the kind {self._kind} has no field {', '.join(map(str, self._fields))}")
 
     def _error(self, name: str, expected: str, value: object) -> StudyError:
-        """Return the error for an option that is missing or invalid, which says what was expected."""
         given = "is missing" if value is None else f"is {value!r}"
         return StudyError(f"{name} {given}; expected {expected}")

@@ -38,7 +38,7 @@ def analysis_of(kind: str, options: str | Mapping[str, Any], terms: DataSpec) ->
     """
     from fabric_fl.analyses.presentation import Analysis, Undescribed
 
-    if terms.crossing is not None and f"crossed-{kind}" in LINKED:  # a plan names it as its task file does
+    if terms.crossing is not None and f"crossed-{kind}" in LINKED:  # A plan omits the linked kind's prefix.
         kind = f"crossed-{kind}"
     cls: type | None = analysis_class(kind) if kind in STUDIES or kind in LINKED else _added_class(kind)
     if cls is None:

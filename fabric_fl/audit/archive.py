@@ -1,8 +1,8 @@
 """Write and read an audit export as a canonical POSIX tar archive, in which any changed byte is detected.
 
-Every byte of it follows from the contents: members in the order of the manifest, which is the first, headers without
-owner, time or mode, padding of zeros, two empty blocks at the end. So whatever byte is changed, it either no longer
-fits the manifest or no longer is what the form demands; `read` says where.
+The contents determine every byte: the manifest comes first, and the other files follow in its order. Headers have no
+owner, time or mode, padding is zeros, and two empty blocks end the archive. So a changed byte contradicts either the
+manifest or this format, and `read` reports where.
 """
 
 from __future__ import annotations
@@ -163,7 +163,7 @@ def _parse_file_list(files: Any) -> list[Member]:
     """
     members = []
     if not isinstance(files, list):
-        raise ValueError("it has no list of files")  # noqa: TRY004 -- what its reader is told by is the value
+        raise ValueError("it has no list of files")  # noqa: TRY004 -- the caller handles ValueError
     for file in files:
         if {name: type(value) for name, value in file.items()} != {"name": str, "size": int, "sha256": str}:
             raise ValueError(f"{file} describes no file")
@@ -201,12 +201,10 @@ def _read_members(path: Path, file: BinaryIO, about: Mapping[str, Any], listed: 
 
 
 def _unreadable_archive(path: Path, part: str, offset: int) -> Archive:
-    """Return an empty `Archive` whose one finding says which part of the file was altered."""
     return Archive(path, {}, {}, (_altered_part_finding(part, offset),))
 
 
 def _altered_part_finding(part: str, offset: int) -> Finding:
-    """Return the audit finding that a part of an export file was changed, with its byte offset."""
     return Finding("file", None, f"{part} has been changed", f"byte {offset}")
 
 
@@ -238,7 +236,6 @@ def _write_tar_member(target: BinaryIO, name: str, content: bytes | Path) -> Non
 
 
 def _open_content(content: bytes | Path) -> BinaryIO:
-    """Open a path or a bytes object as a binary stream."""
     if isinstance(content, Path):
         return content.open("rb")
     return io.BytesIO(content)

@@ -276,6 +276,5 @@ def _creator_msp_id(envelope: bytes) -> str | None:
 
 
 def _commit_hash(block: common_pb2.Block) -> bytes:
-    """Return the commit hash that a peer stored in a block's metadata."""
     value: bytes = block_metadata(block, COMMIT_HASH).value
     return value

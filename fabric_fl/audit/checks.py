@@ -91,7 +91,6 @@ def check_cumulative_scores(held: Iterable[Standing | Merit], computed: Cumulati
 
 
 def _format_cumulative_scores(record: Standing | Merit | None) -> str:
-    """Format an organisation's scores accumulated over a task's rounds for an audit finding; "none" if it has none."""
     if isinstance(record, Merit):
         return f"helped {astuple(record.helped)}, new {astuple(record.new)}"
     return f"{record.credit}, {record.mean}, {record.doubt}" if record else "none"
@@ -276,7 +275,7 @@ def _check_settlement(records: RoundRecords, held: Settlement, openings: Mapping
             yield Finding("scores", organisation, "is counted as a scorer and has opened no scores")
         elif organisation not in agreeing:
             yield Finding("scores", organisation, "is counted as a scorer and has not attested this result")
-    # scores that were opened after the settlement did not count
+    # Scores that were published after the settlement did not count.
     counted = {organisation: openings[organisation] for organisation in held.scorers if organisation in openings}
     evidence = settlement.Evidence(records.model, counted, unopened=(), all_attested=True)
     conclusion = settlement.compute_settlement(records.task, records.round, evidence, records.cumulative_scores)

@@ -110,7 +110,7 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
         raise  # a local failure is not a finding
     except OSError as error:
         raise BlobStoreError(f"cannot write to {directory}: {error.strerror}") from error
-    except Exception as error:  # noqa: BLE001 -- records that endorsers made up may be anything
+    except Exception as error:  # noqa: BLE001 -- forged records can cause any error
         _log.info("the records of %s could not be checked", task, exc_info=True)
         findings.append(Finding("task", None, f"its records are malformed: {error!r}"))
     why = "its initial model cannot be read" if about["blobs"] else "the file has no blobs"

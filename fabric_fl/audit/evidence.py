@@ -129,7 +129,6 @@ def _summarise_transaction(data: bytes, code: int) -> dict[str, Any]:
 
 
 def _rounds(read: Query, task: str) -> list[Any]:
-    """Return the records of all the task's rounds, in order."""
     last = read("tasks:Status", task)["round"]
     count = last["number"] if last else 0
     return [read("rounds:Read", task, str(number)) for number in range(1, count + 1)]

@@ -1,4 +1,4 @@
-"""Check that the parties in a round of vertical federated learning recorded matching digests of their messages."""
+"""Check that the parties in a round of a linked analysis recorded matching digests of their messages."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from fl_chaincode.records import Round, Task
 def check_exchanges(
     ledger: FLLedger, task: Task, round_: Round, updates: Iterable[SubmittedUpdate], task_inputs: TaskInputs
 ) -> Iterator[Finding]:
-    """Audit the message digests that the parties of a vertical federated learning round recorded on the ledger.
+    """Audit the message digests that the parties in a round of a linked analysis recorded on the ledger.
 
     Yield a finding of the kind `exchange` for each party whose digest of a message differs from another party's, or is
     missing. The round stopped there, so nothing wrong was committed. Yield a finding of the kind `piece` for each

@@ -75,7 +75,7 @@ def export(
     """
     ledger = FLLedger.on(network, chaincode)
     task = ledger.task(task_id)
-    height = network.height()  # before the blobs, so that none of a round that is committed meanwhile is lacking
+    height = network.height()  # Read first, so that the blobs cover every round in the exported blocks.
     blobs, without = Blobs({}, (), ()), "they were not requested"
     if reader is not None:
         without = ""

@@ -35,7 +35,7 @@ from fabric_fl.models import CommittedModels
 from fl_chaincode.records import Model, Round, Task
 
 Files: TypeAlias = tuple[BlobFile, BlobFile | None]
-"""A model and the server step's state; None for the initial model, from which it is made."""
+"""A model and the server optimiser's state. The initial model has None, because its state is derived from it."""
 
 _LOCAL_ERROR_CODES = {f"FL-AGGREGATE-{kind}" for kind in ("FLUSH-TO-ZERO", "STORAGE", "THREADS", "UNAVAILABLE")}
 """Errors that are the fault of this machine, not of a participant."""
@@ -119,7 +119,7 @@ class Recomputation:
             return Finding("result", None, f"the included updates cannot be summed: {error}")
         except BlobError as error:  # raised for the base model; invalid updates are rejected instead
             return Finding("result", None, f"the model before it is not valid: {error}")
-        if self._found:  # later rounds need only the first result, and attestations can name many sets
+        if self._found:  # Keep only the first result's files: attestations can name many sets of updates.
             shutil.rmtree(folder)
         return result
 
@@ -231,7 +231,7 @@ class RoundStart:
         this is not the previous round's model, or that the files are unavailable or invalid.
         """
         if self.recomputed is not None and base == self.recomputed[0].digest:
-            # the ledger can name a right model and a wrong state
+            # The ledger may name the right model with a wrong state. The next round used the committed files.
             lying = base == self.digest and not isinstance(self.committed, Finding)
             return self.committed if lying else self.recomputed
         if base != self.digest:

@@ -63,7 +63,7 @@ def _compare_execution(
         dispatch(state, Caller.from_creator(creator), function, arguments, consortium)
     except (FLError, ValueError) as refusal:
         return f"the contract refuses {function}: {refusal}" if signed else None
-    except Exception as crash:  # noqa: BLE001 -- records that endorsers made up before may be anything
+    except Exception as crash:  # noqa: BLE001 -- forged records can cause any error
         _log.info("%s could not be executed", function, exc_info=True)
         return f"the contract cannot execute {function} on the records before it: {crash!r}" if signed else None
     if state.writes != signed:
@@ -79,10 +79,8 @@ def _compare_execution(
 
 
 def _has_writes(part: NsRWSet) -> bool:
-    """Return whether one namespace of a read/write set writes any data or key metadata."""
     return part.writes_something or part.writes_metadata
 
 
 def _format_written_keys(parts: Sequence[NsRWSet]) -> str:
-    """Join the keys that a transaction's read/write set writes, for a finding's message."""
     return ", ".join(write.key for part in parts for write in part.kv.writes) or "metadata or private data"

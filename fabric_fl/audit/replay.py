@@ -1,8 +1,8 @@
 """Replay a task: recompute each round's selection, model and payments, and compare them with the ledger.
 
 Nothing is taken on trust: selection follows from the base model, each global model from the revealed updates, the
-quorum's proofs from the sum, and the payments from the opened scores. Scores themselves cannot be recomputed, because
-holdouts are private; they are checked against what was committed to.
+quorum's proofs from the sum, and the payments from the published scores. Scores cannot be recomputed, because held-out
+records are private; they are checked against their earlier hashes.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ class Replay:
         try:
             layout = models.layout(0)
             self._start = RoundStart(task.model.initial, (initial, None))
-        except BlobError as error:  # then no honest organisation ever had anything to start from
+        except BlobError as error:  # No honest organisation could have trained from this model.
             message = f"the task's initial model is not valid: {error.message}"
             self._start = RoundStart(task.model.initial, Finding("base", task.sponsor, message))
         self._task_inputs = TaskInputs(task, models, reader, layout, Weights(ledger, task_id))
@@ -144,7 +144,7 @@ class Replay:
         committed: Model | None = None
         for round_ in self._ledger.rounds(self._task.id)[: number - 1]:
             if round_.status == COMMITTED:
-                if self._task.scoring.is_cumulative:  # grades follow from all rounds before
+                if self._task.scoring.is_cumulative:  # Cumulative scores depend on all earlier rounds.
                     deque(check(self._read_round_records(round_, before, refused), self._context), maxlen=0)
                 committed = self._task_inputs.models.record(round_.j)
                 refused = committed.refused
@@ -156,7 +156,6 @@ class Replay:
         return self._check_uncommitted_round(wanted, before, refused)
 
     def _check_accounts(self) -> Iterator[Finding]:
-        """Yield findings about the task's escrow, cumulative scores and privacy budgets."""
         yield from check_escrow(self._task, self._head, self._settlements, self._held)
         yield from check_cumulative_scores(self._recorded, self._cumulative_scores)
         yield from check_budgets(self._ledger, self._task)
@@ -223,7 +222,6 @@ class Replay:
         return UncommittedRound(round_.number, round_.j, round_.status, *_split_findings(findings))
 
     def _recomputation(self, round_: Round, updates: tuple[SubmittedUpdate, ...]) -> Recomputation:
-        """Create the `Recomputation` that aggregates a round's updates again, in a separate directory."""
         directory = self._directory / f"{round_.number:08d}"
         return Recomputation(self._task_inputs, round_, self._start.of(round_.base), updates, directory)
 

@@ -80,6 +80,5 @@ def _read_pem_certificates(file: Path) -> list[x509.Certificate]:
 
 
 def _unreadable_roots_error(message: str) -> FabricFLError:
-    """Return the error (FL-AUDIT-ROOTS) for trusted root certificates that cannot be read from the given path."""
     remedy = "Name a PEM file, or a folder of files *.pem, with the root certificates of the channel's organisations."
     return FabricFLError(message, code="FL-AUDIT-ROOTS", remedy=remedy)

@@ -82,7 +82,7 @@ class RoundContext:
         if trainer not in self._declared:
             where = {"participant": trainer, "purpose": self._task.purpose}
             self._declared[trainer] = tuple(self._ledger.records(Declaration, where))
-        # a declaration is revoked for good: one that is not revoked now never was
+        # Revocation is final, so a declaration that is not revoked now never was.
         reaching = [
             declaration.last_round is None or number <= declaration.last_round
             for declaration in self._declared[trainer]

@@ -18,7 +18,7 @@ from fabric_fl.blobs.local import Directory
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import sync
 
-_PREFIX = "fabric-fl-copies-"  # A local network's temporary folder begins with fabric-fl-, and has a lock file too.
+_PREFIX = "fabric-fl-copies-"  # It must not match a local network's temporary folder, which also has a lock file.
 _LOCK = ".lock"
 _UNSENT = ".unsent"
 _MARK = re.compile(r"[0-9a-f]{64}\.\d")
@@ -165,7 +165,6 @@ def _lock_folder(folder: Path) -> IO[bytes]:
 
 
 def _remove_folder_and_unlock(folder: Path, lock: IO[bytes]) -> None:
-    """Delete a blob cache folder, and release its lock by closing the lock file."""
     _remove_folder(folder)
     lock.close()
 

@@ -139,7 +139,6 @@ class Bucket(Remote):
             self.ca_variable, self.retry_s = driver.ca_variable, driver.retry_s
 
     def _open(self) -> tuple[Any, str]:
-        """Return the bucket's fsspec file system, and the path of the blob store within it."""
         driver = require_driver(self._url)
         return super()._open() if driver is None else driver.open(self._url, self._options)
 
@@ -222,7 +221,7 @@ class Bucket(Remote):
                         yield length
             call("complete_multipart_upload", size, UploadId=upload, MultipartUpload={"Parts": parts})
         except BaseException:
-            with suppress(BlobStoreError):  # The smallest policy does not allow it.
+            with suppress(BlobStoreError):  # Minimal access policies do not allow aborting an upload.
                 call("abort_multipart_upload", UploadId=upload)
             raise
 

@@ -40,7 +40,8 @@ class OperatorStore(WebServer):
                 file.seek(sent := start)
                 data = file.read(_PART)
                 end = sent + len(data)
-                start = put(data, f"{sent}-{end - 1}", size if end == size else len(data))  # The last is hashed, too.
+                # The last part also waits for the whole blob's hash.
+                start = put(data, f"{sent}-{end - 1}", size if end == size else len(data))
                 if start is not None and start < end:
                     raise StoreWaitError(f"the blob store {self} has lost a part of {digest}")
 

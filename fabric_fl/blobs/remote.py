@@ -93,7 +93,6 @@ class Remote:
         return filesystem, root.rstrip("/")
 
     def _open(self) -> tuple[Any, str]:
-        """Return the fsspec file system for the store's URL, and the path of the store within it."""
         opened: tuple[Any, str] = fsspec.core.url_to_fs(self._url, **self._options)
         return opened
 
@@ -237,7 +236,7 @@ class Remote:
         """
         size = path.lstat().st_size
         is_new = not (self._jobs and self._copies.has(digest))  # A cached blob is in the store or in the queue.
-        if is_new and self._jobs:  # The mark comes first, because the file may be the only one of its kind.
+        if is_new and self._jobs:  # Mark it as unsent before moving it, because this may be the only copy.
             self._copies.mark_unsent(digest, priority)
         if not self._copies.adopt(digest, path, durable=False):
             self._copies.receive(digest, file_chunks(path, size))

@@ -73,7 +73,7 @@ class BlobStore:
             self._place: Directory | Remote = Directory(root)
             self._downloads = Downloads(root)
         else:
-            from fabric_fl.blobs.object_stores import Bucket  # with fsspec, which a directory does not need
+            from fabric_fl.blobs.object_stores import Bucket  # imports fsspec, which a directory does not need
             from fabric_fl.blobs.remote import Remote
 
             self._location = str(url).partition("://")[2].rpartition("@")[2].rstrip("/")

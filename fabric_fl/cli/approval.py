@@ -169,7 +169,6 @@ def show(task: str, profile: Path, out: Output) -> None:
 
 
 def _organisation_folder(profile: Path) -> Path:
-    """Return the organisation's folder, as its connection profile gives it."""
     from hlf.profile import ConnectionProfile
 
     return ConnectionProfile.load(profile).folder
@@ -201,7 +200,6 @@ def _request_lines(request: ApprovalRequest) -> list[str]:
 
 
 def _decision_line(decision: Decision) -> str:
-    """Format one approver's decision on a request as a line: when, who, what, how and why."""
     why = f": {decision.why}" if decision.why else ""
     return f"{decision.at} UTC, {decision.who}: {decision.what}, {decision.how}{why}."
 
@@ -216,6 +214,5 @@ def _approval_request_json(request: ApprovalRequest) -> dict[str, object]:
 
 
 def _approval_decision_json(decision: Decision) -> dict[str, object]:
-    """Return an approver's decision on a request to share data as a dict for JSON output."""
     names = ("what", "who", "how", "at", "why", "newer")
     return {"digest": decision.asked.digest} | {name: getattr(decision, name) for name in names}

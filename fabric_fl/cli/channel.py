@@ -82,7 +82,6 @@ def move_orderer(orderer: str, file: Path, home: Path, out: Output) -> None:
 
 
 def _channel_change(home: Path) -> ChannelChange:
-    """Return the `ChannelChange` that builds configuration proposals for the network in `home`."""
     from fabric_fl.network.fabric.channelchange import ChannelChange
 
     return ChannelChange(home)

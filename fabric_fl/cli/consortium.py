@@ -68,7 +68,8 @@ def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Pat
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        if kind not in (ADD, CANCEL):  # Any participant could register a newcomer's MSP ID as its name.
+        # ADD takes only an MSP ID, because a member could register the newcomer's MSP ID as its own name.
+        if kind not in (ADD, CANCEL):
             subject = session.msp_id_of(subject)
         done = actions.vote(session.ledger, kind, subject, request_id, against=no)
     out.text(done.message, done.record.to_json())

@@ -181,7 +181,7 @@ def service(
     for name, value in address.items():
         if value not in (None, ""):
             words += [f"--{name}", str(value.absolute() if isinstance(value, Path) else value)]
-    path = folder / f"{_UNIT}-{folder.name}.service"  # an earlier version's name stays: its unit may be installed
+    path = folder / f"{_UNIT}-{folder.name}.service"  # Keep an existing file's older name: it may be installed.
     if not (re.fullmatch(r"[\w.-]+", path.name, re.ASCII) and path.exists()):
         path = folder / unit_name(_UNIT, folder)
     try:
@@ -234,7 +234,6 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
 
 
 def _require_web_packages() -> None:
-    """Raise `FabricFLError` with an installation command if a package that the web interface needs is missing."""
     if any(find_spec(name) is None for name in _EXTRA):
         message = "the web interface needs packages that are not installed"
         raise FabricFLError(message, code="FL-COORDINATOR-EXTRA", remedy=f"Install it: {install_command('web')}")

@@ -182,7 +182,6 @@ def _schema_of(schema: Path | None, task: str | None, profile: Path | None) -> S
 
 
 def _exceeds_memory_read_limit(file: Path) -> bool:
-    """Return whether a file is larger than the limit for reading a table into memory."""
     from fabric_fl.data.formats.delimited import MAX_BYTES
 
     return file.is_file() and file.stat().st_size > MAX_BYTES
@@ -304,7 +303,6 @@ def check(
 
 
 def _first_missing_column(schema: Schema, problems: Sequence[Problem]) -> str | None:
-    """Return the name of the first schema column that `problems` report as absent from the file, or None."""
     texts = {problem.text for problem in problems}
     return next((column.name for column in schema.file_columns if f"no column for {column.name}" in texts), None)
 

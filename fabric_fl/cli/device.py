@@ -74,7 +74,6 @@ def remove(name: str, profile: Path, out: Output) -> None:
 
 
 def _device_registry_folder(profile: Path) -> Path:
-    """Return the folder in which the organisation with this connection profile keeps its registry of devices."""
     from hlf.profile import ConnectionProfile
 
     return ConnectionProfile.load(profile).participant.devices

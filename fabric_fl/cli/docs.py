@@ -45,5 +45,4 @@ def docs(page: Path | None, out: Output) -> None:
 
 
 def _markdown_title(page: Path) -> str:
-    """Return the first top-level heading of a Markdown file; "" if it has none."""
     return next((line[2:] for line in page.read_text("utf-8").splitlines() if line.startswith("# ")), "")

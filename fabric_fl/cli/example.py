@@ -52,7 +52,7 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     def notify(text: str) -> None:
         click.echo(text, err=True)
 
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # ends the network, too
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # SIGTERM acts like Ctrl-C, so the network stops too.
     if trade == "cross":
         if plain:
             raise click.UsageError("a linked analysis is always encrypted")

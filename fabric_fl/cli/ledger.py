@@ -98,5 +98,4 @@ def _parse_field_filters(where: tuple[str, ...]) -> dict[str, str | int]:
 
 
 def _to_json_line(record: Mapping[str, Any]) -> str:
-    """Format a ledger record as one line of JSON with sorted keys."""
     return json.dumps(record, sort_keys=True, ensure_ascii=False)

@@ -114,10 +114,10 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
     with new_file(target) if is_file else nullcontext(target) as place:
         with open_session(profile) as session:
             record = session.ledger.task(task)
-            if not is_chosen:  # Several kinds write safetensors.
+            if not is_chosen:  # The extension is not enough: several kinds of model export .safetensors files.
                 form = _format_of(target, kind_of(record.model.kind).exports, form)
             exported = export_of(record.model.kind, form)
-            if exported.state and number is None:  # This format is for continuing the training.
+            if exported.state and number is None:  # Optimizer state is for resuming, so use the newest model.
                 number = session.ledger.latest_model(task).j
             wanted = choose_model_number(session.ledger, task, number)
             committed = CommittedModels(session.ledger, session.reader, record)
@@ -226,7 +226,6 @@ def predict(
 
 
 def _round_to_4_significant_digits(value: float) -> float:
-    """Round a number to four significant digits."""
     return float(f"{value:.4g}")
 
 

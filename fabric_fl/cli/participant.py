@@ -225,7 +225,7 @@ def run(
             raise click.UsageError(_SOURCES)
         me, permission = join(kind or COUNTS)
         _ask_about_spending(me, task)
-        if SavedDataOptions.kept(settings.private, task) is None:  # or the question was answered before
+        if SavedDataOptions.kept(settings.private, task) is None:  # Saved options mean that an earlier run asked.
             _ask_about_answers(me, task)
             _ask_about_corrections(me, task, settings.private)
         if kind is None:
@@ -254,7 +254,7 @@ def run(
                 f"{task} has ended: the initial counts are complete. To train, run this command for {follows}.", value
             )
             return
-        # Also without a holdout, because the others wait for every member.
+        # Join the benefit task even without held-out records, because it waits for every member.
         benefit = _benefit_sentence(me, task, lines)
         value |= {"worth": benefit} if benefit else {}
         out.text("\n".join((f"Model {model.number} of {task}: {model.digest}{text}", *filter(None, [benefit]))), value)
@@ -297,7 +297,7 @@ def _print_conclusion(me: Participant, model: CommittedModel, own: SavedDataOpti
         click.echo(me.compare(task).sentence)
     except KeyboardInterrupt:
         _eprint("Not compared.")
-    except FabricFLError as error:  # the training itself has ended well
+    except FabricFLError as error:  # Training has succeeded, so the command must not fail.
         _eprint(f"Not compared: {error.message}")
 
 
@@ -311,7 +311,7 @@ def _benefit_sentence(me: Participant, task: str, lines: LiveLines) -> str:
         return me.benefit(task)
     except KeyboardInterrupt:
         lines.say(f"Stopped. The others are waiting to compute the benefit of {task}: the same command continues.")
-    except FabricFLError as error:  # the training itself has ended well
+    except FabricFLError as error:  # Training has succeeded, so the command must not fail.
         lines.say(f"The benefit of {task} is not computed: {error.message}")
     return ""
 
@@ -469,5 +469,4 @@ def _usable_kind(record: Task) -> str:
 
 
 def _eprint(text: str) -> None:
-    """Print a line of text to stderr."""
     click.echo(text, err=True)

@@ -227,7 +227,6 @@ def todo(profile: Path, out: Output) -> None:
 
 
 def _format_key_value_pairs(about: Mapping[str, Any]) -> str:
-    """Format a dict as `name=value` pairs separated by spaces, with lists joined by commas."""
     texts = {name: ",".join(value) if isinstance(value, list) else value for name, value in about.items()}
     return " ".join(f"{name}={text}" for name, text in texts.items())
 

@@ -152,7 +152,6 @@ def _details(progress: RoundProgress) -> Iterator[str]:
 
 
 def _format_round_metrics(progress: RoundProgress) -> str:
-    """Format a round's metrics on one line as names and values, followed by the number of examples if it is known."""
     listed = " ".join(f"{name} {metric_text(name, value)}" for name, value in metric_values(progress.metrics).items())
     examples = examples_in(progress.metrics)
     return listed if examples is None else f"{listed} on {examples} examples"

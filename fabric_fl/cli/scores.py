@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _HEADINGS = {NUM_EXAMPLES: "EXAMPLES"}
 _COLUMNS = ("MSP ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "CONTRIBUTION", "SCORES")
 _BARS = "▁▂▃▄▅▆▇█"
-_WIDTH = 50  # bars in a line at most
+_WIDTH = 50  # The most bars in a sparkline.
 
 
 @click.command()

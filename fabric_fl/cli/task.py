@@ -113,7 +113,6 @@ def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile
 
 
 def _print_notes(notes: Iterable[str]) -> None:
-    """Print each note to stderr, with the prefix "note:"."""
     for note in notes:
         click.echo(f"note: {note}", err=True)
 
@@ -421,9 +420,10 @@ def _stuck_round_advice(ledger: FLLedger, status: TaskStatus, stop: Stopped | No
     task, round_ = status.task, status.round
     if stop is not None:
         absent = stop.organisations
-    elif status.submitted and (absent := ledger.awaited(task.id, round_.number)):  # until then, all still train
+    # Before the first update, nobody is late.
+    elif status.submitted and (absent := ledger.awaited(task.id, round_.number)):
         since = ""
-        with suppress(LedgerRefused, EvaluateError):  # a peer may keep no history
+        with suppress(LedgerRefused, EvaluateError):  # The peer may have its history database turned off.
             opened = next(ledger.history(Round.key_of(task.id, round_.number)))
             since = f" since {datetime.fromtimestamp(opened.timestamp_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC"
         yield f"It waits{since}: " + all_of(absent) + " cannot be replaced in this task."

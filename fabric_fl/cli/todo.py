@@ -33,7 +33,7 @@ def todo(profile: Path, out: Output) -> None:
     steps, names, me = _steps(profile)
     click.get_current_context().find_root().meta.pop(
         QUERIED_PROFILE, None
-    )  # Do not repeat the first step as a last line.
+    )  # Otherwise `last_line` would repeat the first step.
     value = [asdict(step) | {"who": list(step.who)} for step in steps]
     out.text("\n".join(_format_steps(steps, names, me)) or "There is nothing to do.", value)
 
@@ -44,7 +44,7 @@ def last_line(profile: Path) -> None:
         return
     try:
         steps, names, me = _steps(profile)
-    except FabricFLError:  # the command itself has done its work
+    except FabricFLError:  # The command has succeeded, so a missing hint is no error.
         return
     if steps and steps[0].must:
         click.echo(

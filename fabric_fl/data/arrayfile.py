@@ -139,7 +139,6 @@ class ArrayFile:
         return rows.view(self.dtype).reshape(count, *self.shape[1:])
 
     def _file_changed_error(self) -> TableError:
-        """Build the `TableError` which says that the .npy file has changed since it was opened."""
         return TableError(f"{self.path} has changed since it was opened", code="FL-DATA-SHAPE", remedy=_PACK_AGAIN)
 
 

@@ -8,7 +8,7 @@ from fabric_fl.data.clarifications import Question
 from fabric_fl.errors import FabricFLError
 
 CELL, MORE_CELLS, MEANING, RANGE = "cell", "more cells", "meaning", "range"
-"""Kinds of problems: a cell does not fit; more cells do not; which word means yes; many values are implausible."""
+"""Kinds of problem: an invalid cell; further invalid cells; unclear words for yes and no; implausible values."""
 
 
 class SchemaError(FabricFLError):

@@ -38,7 +38,7 @@ class CrossingFileError(SchemaError):
 
 @dataclass(frozen=True)
 class LinkedParty:
-    """One organisation in a linked analysis (vertical federated learning), and how its people are identified.
+    """One organisation in a linked analysis, and how its people are identified.
 
     Attributes:
         owner: The organisation's registered name, or its MSP id.
@@ -202,7 +202,7 @@ def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Sc
 
 
 def linked_schema_of(root: Field) -> tuple[Schema, LinkedLayout]:
-    """Parse the `data` field of a linked analysis (vertical federated learning), as its task has it on the ledger.
+    """Parse the `data` field of a linked analysis, as its task has it on the ledger.
 
     Return the schema of all columns, and a `LinkedLayout`, which says who holds each column and how people are matched.
 
@@ -250,7 +250,7 @@ def _format_cut_point(value: Fraction) -> str:
 
 
 def _validate_linked_schema(schema: Schema, crossing: LinkedLayout) -> None:
-    """Reject a linked analysis (vertical federated learning) unless it has two to four parties, each with a column.
+    """Reject a linked analysis unless it has two to four parties, each with a column.
 
     Each numeric column must also have cut points that divide it into categories. Otherwise a dishonest party could
     submit crafted numbers that make the results reveal individuals' outcomes. The task file can waive this with

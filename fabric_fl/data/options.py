@@ -50,7 +50,6 @@ def split_pair(text: str, *, at_first: bool = False) -> tuple[str, str]:
 
 
 def _escape_equals_signs(name: str) -> str:
-    """Put a backslash before each `=` in a name, so that it can be part of a NAME=VALUE option."""
     return name.replace("=", "\\=")
 
 

@@ -516,7 +516,6 @@ class _RowReader:
 
 
 def _normalise_cells_as_headers(row: Row) -> list[str]:
-    """Return a row's cells as the normalised texts by which headers are compared."""
     return [heading(word_of(cell)) for cell in row]
 
 

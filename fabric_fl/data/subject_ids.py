@@ -110,7 +110,7 @@ class UndeclaredIdColumn:
     @property
     def counts(self) -> Counter[object]:
         """Return the number of records for each patient or machine ID, without frequent placeholders for "no ID"."""
-        are_single = self._counts.total() == len(self._counts)  # Then the first are the most common, without a search.
+        are_single = self._counts.total() == len(self._counts)  # If no ID repeats, sorting by count is needless.
         for cell, _ in (
             [*islice(self._counts.items(), _TOP_CELLS)] if are_single else self._counts.most_common(_TOP_CELLS)
         ):

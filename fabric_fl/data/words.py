@@ -28,7 +28,6 @@ __all__ = [
 
 
 def _split_into_word_set(text: str) -> frozenset[str]:
-    """Split a text at whitespace into a frozen set of words."""
     return frozenset(text.split())
 
 

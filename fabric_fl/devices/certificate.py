@@ -22,7 +22,7 @@ ROOT, CERTIFICATE = "root.pem", "service.pem"
 
 _BEGIN = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
 _END = datetime.datetime(2120, 1, 1, tzinfo=datetime.UTC)
-"""Devices do not check validity dates, because their clocks may show 1970."""
+"""The certificates' expiry date. Devices do not check validity dates, because their clocks may show 1970."""
 
 
 def ensure_certificate(folder: Path, host: str) -> str:

@@ -262,7 +262,6 @@ def _natural_sort_key(name: str) -> list[tuple[int, str]]:
 
 
 def _sha256_of_secret(secret: str) -> bytes:
-    """Return the SHA-256 of a device's secret, which the register stores in place of the secret."""
     return hashlib.sha256(secret.encode()).digest()
 
 

@@ -180,7 +180,6 @@ class Service:
         self._socket.close()
 
     def _run_event_loop(self) -> None:
-        """Run the HTTPS server's asyncio event loop until the server stops."""
         asyncio.run(self._serve())
 
     async def _serve(self) -> None:

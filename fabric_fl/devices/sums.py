@@ -1,7 +1,7 @@
 """Robust weighted mean of devices' updates, in exact integer sums that do not depend on the order of arrival.
 
-Updates are not stored, yet no single device may dominate the mean. So there is one sum for each class of L2 norms, and
-each class covers norms twice as large as the one before. At the end, classes more than one above the median class are
+Updates are not stored, yet no single device may dominate the mean. So updates are sorted into buckets by their L2 norm,
+one for each power of two, and each bucket has one sum. At the end, buckets more than one above the median bucket are
 scaled down by powers of two, which approximates clipping to twice the median norm. A malicious device then moves the
 mean by about its share of the weight.
 """

@@ -33,8 +33,8 @@ from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.polling import poll_until
 
 _POLL_S = 0.1
-_MAX_WEIGHT_FACTOR = 3  # times the median device's examples, so that no device dominates
-_KEPT_ROUNDS = 2  # The previous round is requested again until its model is committed.
+_MAX_WEIGHT_FACTOR = 3  # A device's weight is capped at this multiple of the median number of examples.
+_KEPT_ROUNDS = 2  # Saved mean updates per task. The previous round's is needed until its model is committed.
 
 
 class DeviceTrainer:

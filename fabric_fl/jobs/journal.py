@@ -175,7 +175,6 @@ class Journal:
         return path
 
     def _round_folder_path(self, round_number: int) -> Path:
-        """Return the path of the journal's folder for one round, without creating the folder."""
         return self._folder / f"{round_number:08d}"
 
     def computed(self, rounds: Iterable[int]) -> list[int]:
@@ -331,7 +330,7 @@ def _read_json_object(path: Path) -> dict[str, Any] | None:
         fields = None
     if not isinstance(fields, dict):
         remedy = "Restore this file from a backup."
-        if path.name not in (_MASKING, _HORIZON):  # a task's folder has the key of its masks
+        if path.name not in (_MASKING, _HORIZON):  # Deleting these files' folder would lose the masking key.
             remedy += (
                 f" Without a backup, delete the folder {path.parent}: the others continue without that round's work."
             )

@@ -112,7 +112,7 @@ class MissedRounds:
         if me not in round_.selected or (is_committed and me in (round_.included or ())):
             return
         if is_committed and me in round_.missed and number in self._in_outage:
-            return  # It is reported with its payments.
+            return  # This round is reported later, when its payments are known.
         refused = context.models.record(round_.j).refused if is_committed else round_.refused
         if rejections := [refusal for refusal in refusals(number, refused) if me in refusal.participants]:
             self._announcer.report_refusals(status, rejections)

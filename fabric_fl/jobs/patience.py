@@ -105,7 +105,7 @@ class Patience:
         """Return whether an organisation has been silent for long enough, in a task without a deadline."""
         member = self._lookout.member(msp_id)
         is_silent = self._lookout.is_silent(msp_id, since, _SILENCE_AGAIN_S if member.has_stayed_silent else SILENCE_S)
-        # An earlier version gives no signs, and gets the whole `patience_s` on which it counts.
+        # Earlier releases give no signs of life, so an organisation without any gets the whole `patience_s`.
         return is_silent and (member.sign is not None or total_s >= self._task.patience_s)
 
     def _is_transferring(self, since: float, seconds: float) -> bool:

@@ -37,7 +37,7 @@ def require_ready(context: JobContext) -> None:
     record counts are those that the organisations reported, and that its own table fits the task's schema.
     """
     member, task = context.organisation, context.task
-    waived(context.options.accept)  # A misspelt name must not show only in round 3.
+    waived(context.options.accept)  # Reject a misspelt name of a check now, not in a later round.
     require_understood(task, "your job cannot take part")
     _require_role(member, task)
     if context.options.public_seed:
@@ -129,7 +129,7 @@ def _require_table_fits_task(member: OrganisationContext, task: Task) -> None:
             table.require_readable(task.data)
         else:
             table.require_fitting(task.data)
-        if kind_of(task.model.kind).results or has_rounded_counts(task.id):  # a study, or the counts before one
+        if kind_of(task.model.kind).results or has_rounded_counts(task.id):  # an analysis, or its initial counts
             warning = table.rules.require_least(DataSpec.from_text(task.data).schema, name_of(task))
             if warning:
                 member.notify(warning)

@@ -181,7 +181,8 @@ class Spending:
         """
         if self._file is None:
             return
-        lost, kept = self._file.lost(), self._file.read()  # before the ledger, which other jobs go on charging
+        # Read before the ledger, which other jobs may charge meanwhile.
+        lost, kept = self._file.lost(), self._file.read()
         budgets = self._ledger.budgets(self._msp_id)
         if unknown := [budget for budget in budgets if budget.purpose in lost]:
             raise self._lost_file_error(unknown)
@@ -254,7 +255,6 @@ def _parse_divergences(spent: Sequence[int]) -> Spent:
 
 
 def _state_folder() -> Path:
-    """Return the user's folder for persistent application state."""
     if portability.is_posix():
         return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
     return Path(os.environ.get("LOCALAPPDATA") or Path.home())

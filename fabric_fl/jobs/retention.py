@@ -205,7 +205,7 @@ class Retention:
             with path.open("rb") as file:
                 header = decode_header(file.read(header_length(file.read(8), reveal.size)))
         except BlobError:
-            return True  # no blob of any task
+            return True  # A malformed file cannot belong to another task.
         return header.metadata.get("task") == self._context.task.id
 
     def _track_best(self, number: int, expired: ExpiredRounds) -> None:

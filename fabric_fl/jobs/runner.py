@@ -37,7 +37,7 @@ from hlf.gateway import GatewayError
 logger = logging.getLogger(__name__)
 
 _SOON_S = 0.5  # the pause after the job has acted; a step that was already done causes no event to wake it
-_REFUSALS = 5  # the same refusal so often in a row is not a race that reading again resolves
+_REFUSALS = 5  # This many equal rejections in a row are not a race that reading again would resolve.
 _MODEL_FILES = 4  # beside its updates, a round uses the model and the state before and after it
 
 
@@ -73,7 +73,7 @@ class Job:
         with contextlib.ExitStack() as stack:
             stack.enter_context(member.store.background_uploads(self._report_transfer, task.k + _MODEL_FILES))
             if task.sending is not None and member.follow is not None:
-                # The roles write through it, so that it knows what the copy must have.
+                # The roles also write through this client, so it knows what its copy of the ledger must contain.
                 self._context.ledger = stack.enter_context(member.follow())
             try:
                 return self._run_main_loop()
@@ -89,7 +89,6 @@ class Job:
             self._publisher.finish(stopped)
 
     def _report_transfer(self, progress: str) -> None:
-        """Notify the user of a long transfer's progress."""
         self._member.notify(Waiting(f"{name_of(self._context.task)} {progress}"))
 
     def _run_main_loop(self) -> CommittedModel:
@@ -132,7 +131,7 @@ class Job:
                     refusals.clear()
                     self._store_outage.end()
                     member.outage.end()
-                # Also after a refusal: an organisation that is suspended first gets nothing else from its own peer.
+                # Check after a rejection too: an organisation that is suspended before removal gets nothing else.
                 if status is not None and dismissal.has_left(status):
                     return self._leave(status)
                 self._call_status_callback(status)
@@ -171,7 +170,6 @@ class Job:
         return self._member.store if msp_id == self._member.msp_id else self._member.others.get(msp_id)
 
     def _call_status_callback(self, status: TaskStatus | None) -> None:
-        """Pass the task's status to the caller's `on_status` callback, if there is one and the job was not stopped."""
         if status is not None and self._options.on_status is not None and not self._options.is_stopped:
             self._options.on_status(status)
 
@@ -189,14 +187,14 @@ class Job:
 
     def _publish_and_read_model(self, number: int) -> CommittedModel:
         """Put the locally computed models up to `number` into the blob store, and return model `number`."""
-        self._publisher.publish(number)  # committed just before all jobs were stopped, it is in no store yet
+        self._publisher.publish(number)  # If all jobs stopped just after the commit, no store has it yet.
         self._publisher.finish(self._options.stop)
         return self._member.model(self._context.task.id, number)
 
     def _leave(self, status: TaskStatus) -> CommittedModel:
         """Record that this organisation has left the network, and return the newest model that it can still read."""
         context, number = self._context, status.head.j
-        with contextlib.suppress(FabricFLError):  # this job may have committed one since
+        with contextlib.suppress(FabricFLError):  # This job may have committed a newer model since `status` was read.
             number = context.ledger.latest_model(context.task.id).j
             self._publisher.publish(number)
             self._publisher.finish(self._options.stop)
@@ -215,7 +213,6 @@ class Job:
 
 
 def _cancellation_notice(status: TaskStatus) -> str:
-    """Return the message that a task was cancelled, with how many of its models had been committed."""
     models = status.head.j
     newest = f"the newest is model {models}" if models else "there is only the initial one, which has learnt nothing"
     return f"{name_of(status.task)} was cancelled after {models} of {status.task.rounds} models: {newest}"

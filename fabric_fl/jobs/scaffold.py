@@ -192,6 +192,5 @@ class Scaffold:
         return _State(stored[0], arrays[: len(arrays) // 2], arrays[len(arrays) // 2 :], *map(float, numbers))
 
     def _save(self, state: _State) -> None:
-        """Write the gradient correction, last update and their scale factors to the private folder."""
         arrays = [*state.correction, *state.update, np.array([state.length, state.weight])]
         self._stored.save(state.number, Tensors.in_order(("part", array.astype(np.float32)) for array in arrays))

@@ -1,6 +1,6 @@
 """Choose the random seeds of a job: secret ones for an organisation's own code, public ones for built-in training.
 
-Whatever follows from the ledger is public, so noise that own code drew from a public seed could be subtracted.
+A seed that is derived from the ledger is public, so other members could subtract noise that was drawn from it.
 """
 
 from __future__ import annotations

@@ -25,13 +25,13 @@ from fl_chaincode.records import Task
 INTERVAL_S = 10.0
 """Seconds between two signs of a working job, and between two looks at them."""
 _FIRST_SIGN_S = 1.0
-"""Seconds after its start at which a job shows that it gives signs. A job that ends sooner writes nothing."""
+"""Seconds after which a job writes its first sign of life. A job that ends sooner writes none."""
 _LONGEST_RETRY_S = 30.0
-"""The most seconds that a failed step counts for, so that work after it shows before the others stop waiting."""
+"""The most seconds that a failed step counts for, so that later work gives signs before others stop waiting."""
 _AGAIN_S = 60.0
-"""Seconds between two looks for the first sign of an organisation that nobody waits for."""
+"""Seconds between two checks for the first sign of an organisation that is not being waited for."""
 _ANSWER_S = 0.1
-"""Seconds for which the job's loop waits for a look that may end a wait."""
+"""Seconds for which the job's loop waits for a store's response, if that could end a wait."""
 
 _running: set[SignOfLife] = set()
 """The jobs of this process."""
@@ -187,7 +187,8 @@ class Lookout:
     def look_for_first_signs(self) -> None:
         """Find out in the background which organisations give signs, while their stores still answer.
 
-        One that is switched off together with its web server would otherwise be taken for an earlier version.
+        Otherwise, an organisation that is switched off together with its web server would be mistaken for one whose
+        release of fabric-fl gives no signs.
         """
         now = time.monotonic()
         if has_deadline(self._task) or now - self._began_at < self._interval_s:

@@ -106,11 +106,11 @@ class StoreAccess:
                     context.load_verify_locations(file)
         if self._profile is None:
             return context
-        # With their roots, the other members could collect the password of this member's server.
+        # If the URL has a password, trust only the owner's roots, so that no other member can pose as its server.
         for root in self._member_roots(self._profile, location.owner if parts.username else None):
             context.load_verify_locations(cadata=root)
         for certificate, key in self._profile.identity_files():
-            with suppress(OSError):  # The key is another certificate's.
+            with suppress(OSError):  # The key belongs to another certificate.
                 context.load_cert_chain(certificate, key, password=b"")
                 break
         return context
@@ -174,6 +174,6 @@ class StoreAccess:
 def _is_private(host: str) -> bool:
     try:
         addresses = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):  # Only a proxy knows it.
+    except (OSError, UnicodeError):  # Only a proxy may be able to resolve this host.
         return False
     return not all(ipaddress.ip_address(str(address[0]).partition("%")[0]).is_global for *_, address in addresses)

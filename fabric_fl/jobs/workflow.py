@@ -158,14 +158,13 @@ class JoinDeadline(threading.Event):
         super().__init__()
         self._ledger, self._task, self._also = ledger, task, also
         self._patience = PhaseTimer(task.patience_s, lambda: ledger.outage_ended)
-        self._patience.elapsed()  # starts it
+        self._patience.elapsed()  # starts the timer
 
     def is_set(self) -> bool:
         """Return whether the job should stop: the time is up, or the caller's own signal is set."""
         if not super().is_set() and self._patience.has_timed_out():
-            with contextlib.suppress(GatewayError):  # the job waits for the ledger, and then asks again
-                if (
-                    self._ledger.status(self._task.id).absent and self._patience.has_timed_out()
-                ):  # Reading may end an outage.
+            with contextlib.suppress(GatewayError):  # If the ledger is unreachable, the next call checks again.
+                # The timer is checked again, because this query may end an outage, which restarts it.
+                if self._ledger.status(self._task.id).absent and self._patience.has_timed_out():
                     self.set()
         return super().is_set() or (self._also is not None and self._also.is_set())

@@ -42,7 +42,7 @@ class BaseTrainer(ABC):
     _terms: str | None = None  # The schema with which the table was last read.
     _selected: tuple[FilterableExamples, FilterableExamples] | None = None  # all examples, and those that train
     _share: HoldoutFraction | None = None
-    _unsplit: Any = None  # All examples, while their split may still depend on the organisation's memory.
+    _unsplit: Any = None  # All examples, while their split may still depend on the `HoldoutMemory`.
 
     def __init__(
         self, data: Any, holdout: Any, reading: ReadingOptions | None, class_weight: Mapping[int, float] | None = None
@@ -97,7 +97,7 @@ class BaseTrainer(ABC):
 
     def select(self, choose: Callable[[Parts], Mask]) -> bool:
         """Train only on the examples that `choose` selects; return whether any is excluded."""
-        known = self._selected is not None and self._selected[1] is self._data  # or they were read anew
+        known = self._selected is not None and self._selected[1] is self._data  # False if the data were read again
         everything: FilterableExamples = self._selected[0] if known and self._selected is not None else self._data
         chosen = choose(everything.parts())
         self._data = everything if chosen.all() else everything.only(chosen)
@@ -111,7 +111,6 @@ class BaseTrainer(ABC):
             self._terms = task.data
 
     def _hold(self, data: Any, holdout: Any) -> None:
-        """Convert the training and held-out data to the trainer's own form, and store them."""
         self._data = self._to_train_on(data)
         self._holdout = None if holdout is None else self._to_score_on(holdout)
 

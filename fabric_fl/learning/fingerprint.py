@@ -10,7 +10,7 @@ import numpy as np
 from fabric_fl.learning.datasets.convert import Array
 
 OUTPUT_TOLERANCE = 1e-3
-"""Two models differ from this distance on, which is relative to the largest expected output."""
+"""The distance at which two models count as different, relative to the largest expected output."""
 
 _PERIOD = 65_521  # a prime, so that no two rows of a matrix begin alike
 _COMPARED_OUTPUTS = 64

@@ -122,7 +122,7 @@ def _tff_optimizer_settings(optimizer: Any, name: str) -> Mapping[str, Any]:
     name = "sgdm" if settings.get("momentum") else name
     given = [(setting, repr(_constant_setting(settings[setting]))) for setting in DEFAULTS[name]]
     rebuilt = make_optimizer(name, repr(_constant_setting(settings["learning_rate"])), given)
-    if name != "sgd":  # which has a momentum of 0 or of None, and nothing else
+    if name != "sgd":  # Plain SGD has nothing to compare: its momentum is 0 or None.
         _require_same_settings(type(optimizer).__name__.strip("_"), vars(optimizer), vars(rebuilt))
     return settings
 
@@ -197,7 +197,6 @@ def _torch_loss_settings(module: Any) -> dict[str, Any]:
 
 
 def _given_and_default_config(metric: Any) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-    """Return a Keras metric's configuration and its class's default one, both ignoring `from_logits`."""
     # Keras approximates the AUC, and from_logits changes only that approximation.
     return {**metric.get_config(), "from_logits": None}, {**type(metric)().get_config(), "from_logits": None}
 

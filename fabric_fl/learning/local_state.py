@@ -71,5 +71,4 @@ class LocalState:
             ) from error
 
     def _state_file_path(self, number: int) -> Path:
-        """Return the path of the file with the tensors kept from the round that trained model `number`."""
         return self._folder / f"{number:08d}.safetensors"

@@ -193,7 +193,6 @@ class NumpyTrainer(BaseTrainer):
         """Do nothing: this trainer holds no resources."""
 
     def _to_train_on(self, data: Any) -> Examples:
-        """Convert the training data to `Examples`, with the class weights applied."""
         examples = Examples.of(data)
         return examples.weighted(self._class_weight) if self._class_weight else examples
 
@@ -203,7 +202,6 @@ class NumpyTrainer(BaseTrainer):
 
 
 def _weights_as_float64(model: ModelBlob) -> Weights:
-    """Return float64 copies of a model's weight arrays, in order."""
     return [array.astype(np.float64) for array in model.tensors.arrays()]
 
 
@@ -300,7 +298,7 @@ def clipped_gradients(
     factors = noise.clip_factors(squares)[:, np.newaxis]
     gradients: Weights = []
     for before, slopes in layers:
-        clipped_slopes = np.where(factors > 0, slopes * factors, 0.0)  # also where a gradient is not a number
+        clipped_slopes = np.where(factors > 0, slopes * factors, 0.0)  # also zeroes a gradient that is NaN
         gradients += [np.where(factors > 0, before, 0.0).T @ clipped_slopes, clipped_slopes.sum(axis=0)]
     return gradients
 

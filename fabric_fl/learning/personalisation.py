@@ -100,7 +100,6 @@ class OwnLayers:
     def _call_with_own_layers(
         self, method: Callable[[TrainingTask, ModelBlob], Any], task: TrainingTask, model: ModelBlob
     ) -> Any:
-        """Call a trainer's method on the model with the organisation's newest personalised layers inserted."""
         return method(task, _with_stored_layers(model, self._patterns, self._state.newest()))
 
     def _zero_own_layers(self, tensors: Tensors) -> Tensors:
@@ -110,7 +109,6 @@ class OwnLayers:
 
 
 def _own_layer_store(task: Task, private: Path) -> LocalState:
-    """Return the store, in the private folder, of the organisation's personalised layers for a task."""
     return LocalState(private / task.id / "own")
 
 

@@ -19,7 +19,7 @@ from fl_chaincode.records import Task
 logger = logging.getLogger(__name__)
 
 _NOTICEABLE = 1e-3
-"""A smaller relative change of an array or of the loss may vanish."""
+"""Rounding may drop a change that is smaller than this, relative to the array or to the loss."""
 
 
 def require_representable(

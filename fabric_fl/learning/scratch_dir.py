@@ -32,7 +32,7 @@ class TrainingFolder:
         with _parent_lock(parent):
             self.path = Path(tempfile.mkdtemp(dir=parent))
             self._lock = (self.path / _LOCK).open("w")
-            with suppress(OSError):  # a file system without locks: then nobody takes the folder for a killed one's
+            with suppress(OSError):  # Without file locks, no other process removes the folder either.
                 lock(self._lock, wait=False)
 
     def remove(self) -> None:

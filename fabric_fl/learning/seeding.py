@@ -36,9 +36,9 @@ def seeded(seed: int) -> Iterator[None]:
 class _TensorFlowSeeds:
     """Seeds TensorFlow and Keras without rewinding the random operations of functions that are already traced.
 
-    A traced function keeps the seed with which it was traced. `tf.random.set_seed` clears TensorFlow's kernels, so
-    such a function would draw the same numbers in every round, and would be optimised again. With its kernels, it
-    continues its sequence. They are cleared only so that a seed which recurs gives the same numbers again.
+    A traced function keeps the seed with which it was traced. `tf.random.set_seed` clears TensorFlow's cached kernels,
+    so such a function would draw the same numbers in every round, and would be optimised again. This class keeps the
+    kernels, so the function continues its sequence. It clears them only if a repeated seed must give the same numbers.
     """
 
     def __init__(self) -> None:

@@ -1,7 +1,7 @@
 """Check that a model, loss and optimizer rebuilt from a task take the same training steps as the user's originals.
 
-No feature is named here. Whatever changes a training step shows as weights that differ. The steps are repeated with
-enlarged weights and gradients, at which limits and clipping act. What acts only later, such as a schedule, is not seen.
+The check compares weights after trial steps, so it needs no list of features. The steps are repeated with enlarged
+weights and gradients, to trigger constraints and clipping. It misses whatever acts only later, such as a schedule.
 """
 
 from __future__ import annotations

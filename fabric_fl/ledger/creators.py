@@ -95,7 +95,6 @@ def signed_call(
 
 
 def _get_transaction_query(channel: str, transaction: str) -> tuple[str, str, str]:
-    """Return the function name and arguments of the `qscc` query that fetches a transaction by its ID."""
     return "GetTransactionByID", channel, transaction
 
 

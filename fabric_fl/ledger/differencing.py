@@ -24,7 +24,7 @@ Weights = Mapping[tuple[str, str], int]
 _Group = tuple[tuple[str, int], ...]
 """The terms of one sum, as (member, weight)."""
 _THREE = 3
-_MERSENNE = (521, 1279, 4423, 11213, 44497, 110503, 216091)  # 2^n - 1 is a prime
+_MERSENNE = (521, 1279, 4423, 11213, 44497, 110503, 216091)  # Exponents n for which 2^n - 1 is a prime.
 
 
 @dataclass(frozen=True)
@@ -62,8 +62,7 @@ ShownError = ExposureError
 def masked_tasks(ledger: FLLedger) -> list[Task]:
     """Return the ledger's secure aggregation tasks that may publish sums of updates, for differencing checks.
 
-    This omits tasks that were cancelled before their first round, and vertical federated learning, which publishes no
-    such sums.
+    This omits tasks that were cancelled before their first round, and linked analyses, which publish no such sums.
     """
     waited = [head.task for head in ledger.records(Head, {"status": CANCELLED}) if (head.round, head.j) == (1, 0)]
     unopened = [task for task in waited if not ledger.round(task, 1).selected]
@@ -353,12 +352,10 @@ class _Elimination:
             row.groups = [(a - factor * b) % self.prime for a, b in zip(row.groups, other.groups, strict=True)]
 
     def _union_find_merge(self, places: Sequence[int]) -> None:
-        """Merge the union-find sets that contain these indices of linearly independent sums."""
         for place in places[1:]:
             self.linked[self._union_find_root(place)] = self._union_find_root(places[0])
 
     def _union_find_root(self, place: int) -> int:
-        """Return the representative of the union-find set that contains index `place`, shortening the path to it."""
         while self.linked[place] != place:
             self.linked[place] = place = self.linked[self.linked[place]]
         return place

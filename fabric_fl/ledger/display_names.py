@@ -1,6 +1,7 @@
 """Display names: put organisations' registered names in place of MSP IDs in messages, and format lists and dates.
 
-A sentence is made of parts, so that an organisation whose MSP id is `All` changes nothing in "All trainers take part"::
+A `Sentence` records which of its parts are MSP IDs. A text search would also replace ordinary words, as in "All
+trainers take part" if an organisation's MSP ID is `All`::
 
     waits = "heart waits for " + called("Org2MSP") + " to join"
     named(waits, {"Org2MSP": "Hospital 2"})  # heart waits for Hospital 2 (Org2MSP) to join
@@ -115,7 +116,6 @@ def _skeleton(name: str) -> str:
 
 
 def _display_name(msp_id: str, names: Mapping[str, str], *, ids: bool) -> str:
-    """Return an organisation's registered name, optionally with its MSP ID in brackets, or the ID if it has no name."""
     name = names.get(msp_id)
     return f"{name} ({msp_id})" if name and ids else name or msp_id
 

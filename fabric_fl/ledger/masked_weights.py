@@ -1,16 +1,17 @@
 """Guard against differencing attacks on secure aggregation: find related tasks, and keep members' weights fixed.
 
-An organisation keeps the weight of its first masked task on the same data for good. The same trainers then always give
-the same sum, so training with the same partners again reveals nothing new. With changing weights, each task would add
-an independent equation, and as many tasks as members would expose every update.
+A masked task reveals weighted sums of updates. An organisation uses the weight from its first masked task in all later
+ones on the same data. The same trainers then always give the same sum, so training with the same partners again reveals
+nothing new. With changing weights, each task would add an independent equation, and as many tasks as members would
+expose every update.
 
 Sums can be subtracted if they are sums of the same quantities. Analyses and counts add up people's records directly, so
 those of the same population can be subtracted (`populations.py`).
 
-A neural network's updates are the same only from the same model. From the following model, where `task next` starts,
-they are nearly the same: in a regression of twenty rounds, the last sum minus the next task's first sum was parallel to
-the update of the member that had left (cosine 1.000). So tasks whose models follow from each other form a family, and
-an exposure within a family is rejected. Tasks that train the same network from other models cause only a warning.
+A neural network's updates are identical only if training starts from the same model, but are nearly so from the next
+model, where `task next` starts. Subtracting two such sums gives almost exactly the update of a member that has left. So
+tasks that continue each other's models are checked together, and an exposed update is an error. Tasks that train the
+same network from unrelated models cause only a warning.
 """
 
 from __future__ import annotations
@@ -169,7 +170,7 @@ class MaskedTasks:
         if _is_analysis(task):
             analyses = filter(_is_analysis, self.tasks)
             family |= {other.id for other in analyses if may_share_people(task, other, self._same_populations)}
-            left = [other for other in left if not _is_analysis(other)]  # All analyses start from zeros.
+            left = [other for other in left if not _is_analysis(other)]  # All share an all-zero initial model.
         known = self._model_digests(task) if left else frozenset()
         while more := [other for other in left if known & self._model_digests(other)]:
             left = [other for other in left if other not in more]

@@ -77,7 +77,6 @@ class RecordCalls(ContractCalls):
     def _page(
         self, kind: type[Record], where: Mapping[str, str | int] | None, size: int, bookmark: str | None
     ) -> bytes:
-        """Query one page of records, and return the response's bytes."""
         query = {"kind": kind.PREFIX, "size": size} | ({"where": dict(where)} if where else {})
         return self._evaluate("records:Page", query | ({"bookmark": bookmark} if bookmark is not None else {}))
 

@@ -69,7 +69,7 @@ def last_refusals(ledger: FLLedger, status: TaskStatus) -> tuple[Refusal, ...]:
     number = status.round.number - 1
     if status.model.round == number:
         return refusals(number, status.model.refused)
-    if number < 1 or not status.round.moved:  # who is refused is moved behind the others
+    if number < 1 or not status.round.moved:  # Rejected trainers would be in `moved`, so skip the query.
         return ()
     return refusals(number, ledger.round(status.task.id, number).refused)
 

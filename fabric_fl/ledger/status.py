@@ -52,9 +52,9 @@ __all__ = [
     "Unsettled",
 ]
 
-Contribution = Participation  # the name that programs know
+Contribution = Participation  # The earlier name, which released programs use.
 
-_LARGE = 1 << 25  # bytes of a model whose updates take longer to fetch than the ledger to read
+_LARGE = 1 << 25  # From this model size in bytes, each update is fetched as soon as it is revealed.
 
 
 @dataclass(frozen=True)
@@ -108,8 +108,8 @@ class TaskStatus(Answer):
         cancel_wanted_by: The organisations that have asked to cancel the task.
         cancelled: Whether those requests suffice, so that the task ends with the current round.
         actions: The contract calls that are due from the caller's organisation.
-        exchange: In vertical federated learning, how far the parties have got with the messages that they exchange in
-            the open round; otherwise None.
+        exchange: In a linked analysis, how far the parties have got with the messages that they exchange in the open
+            round; otherwise None.
         renewal: For a repeated analysis that cannot start until enough organisations have new patients, which of them
             have new patients and which do not; otherwise None.
     """

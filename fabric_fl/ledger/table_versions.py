@@ -1,9 +1,9 @@
 """Check whether a differencing attack still works when organisations have added patients between two analyses.
 
 Each organisation numbers its tables, and a later version has enough patients that no earlier one had. Sums over
-different versions cannot be subtracted as if they covered the same people. So a repeated analysis may add a new
-organisation although three others took part before without it: the difference of the sums mixes the newcomer's records
-with the others' new patients.
+different versions cannot be subtracted as if they covered the same people. So a new organisation can join a repeated
+analysis that three others ran before: the difference of the sums mixes the newcomer's records with the others' new
+patients.
 """
 
 from __future__ import annotations

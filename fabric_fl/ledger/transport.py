@@ -37,7 +37,7 @@ P = TypeVar("P", bound=_Parsable)
 R = TypeVar("R", bound=Record)
 T = TypeVar("T")
 PATIENCE = 60.0  # seconds for which a call is tried again
-_OUTAGE_S = 5.0  # a contract that answers no call for so many seconds was unavailable
+_OUTAGE_S = 5.0  # After this many seconds without a response, the contract counts as having been unavailable.
 
 
 class Contract(Protocol):
@@ -95,7 +95,7 @@ class ContractCalls:
         self.outage_ended = -math.inf
         self._unanswered_since: float | None = None
         self._is_tolerant = False
-        self._origin: ContractCalls | None = None  # A tolerant client calls through it, so that it notes all outages.
+        self._origin: ContractCalls | None = None  # In a `tolerant` copy: the original, which records outages for both.
 
     def tolerant(self) -> Self:
         """Return a client for lists and histories, which omits the fields that a newer contract has added to records.
@@ -119,19 +119,15 @@ class ContractCalls:
             return kind.from_json(without_newer_fields(kind, value))
 
     def _write(self, kind: type[R], function: str, *args: Any) -> R:
-        """Submit a contract call as a transaction, and parse its result as a record of class `kind`."""
         return parsed(kind.from_json, self._submit(function, *args))
 
     def _read(self, kind: type[P], function: str, *args: Any) -> P:
-        """Query a contract function, and parse its result as a record or response of class `kind`."""
         return parsed(partial(self._from_json, kind), self._evaluate(function, *args))
 
     def _read_all(self, kind: type[P], function: str, *args: Any) -> tuple[P, ...]:
-        """Query a contract function that returns a JSON list of records or responses of class `kind`."""
         return self._list(partial(self._from_json, kind), function, *args)
 
     def _list(self, read: Callable[[Any], T], function: str, *args: Any) -> tuple[T, ...]:
-        """Query a contract function that returns a JSON list, and parse each item with `read`."""
         return parsed(lambda items: tuple(read(item) for item in items), self._evaluate(function, *args))
 
     def _evaluate(self, function: str, *args: Any) -> bytes:

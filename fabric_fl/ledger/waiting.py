@@ -17,7 +17,7 @@ from fl_chaincode.training.quorum import current_attestations
 from fl_chaincode.training.repeated_analyses import MIN_RENEWED
 
 _DEFAULT_MINIMUM_COUNT = 10
-"""The minimum count of a schema that has no `least`."""
+"""The smallest count that may be published, if a schema does not set `least`."""
 _WORDS = {
     "join": "join",
     "update": "train",
@@ -35,8 +35,8 @@ class Wait:
 
     Attributes:
         what: The step: "join" (join the task), "patients" (add new patients for a repeated analysis), "selection"
-            (become selectable as a trainer), "update" (submit an update), "exchange" (send a message in vertical
-            federated learning), "reveal" (open the commitment to an update) or "result" (recompute the aggregate).
+            (become selectable as a trainer), "update" (submit an update), "exchange" (send a message in a linked
+            analysis), "reveal" (open the commitment to an update) or "result" (recompute the aggregate).
         organisations: The MSP IDs of the awaited organisations.
     """
 

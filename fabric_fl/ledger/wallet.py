@@ -65,7 +65,7 @@ class Wallet:
         return self._pay(
             Order,
             request_id,
-            max(1, listed.services.get(service, 0) * quantity),  # The contract needs an entry to say what is wrong.
+            max(1, listed.services.get(service, 0) * quantity),  # For an unknown service, let the contract reject it.
             lambda name, entries: self.ledger.place_order(
                 name, entries, provider=provider, service=service, version=version, quantity=quantity, job=job
             ),
@@ -127,7 +127,6 @@ class Wallet:
 
 
 def _require_integer_token_amount(tokens: object) -> None:
-    """Raise `LedgerRefused` unless an amount of tokens is an integer."""
     if not isinstance(tokens, Integral):
         message = f"{tokens!r} is not a whole number of tokens"
         raise LedgerRefused("FL-ARGUMENT-INVALID", message, remedy="Give an integer: tokens cannot be divided.")

@@ -16,7 +16,7 @@ from hlf.osutil.http_client import is_loopback
 
 @dataclass(frozen=True)
 class ContractProcess:
-    """A process that serves one version of the rules to one organisation's peers.
+    """A process that serves one version of the contract to one organisation's peers.
 
     Attributes:
         name: Its name in `status`, `logs` and `restart`.
@@ -52,7 +52,7 @@ def contract_processes(plan: Plan, layout: Layout, served: Served) -> list[Contr
     for organisation in plan.organisations:
         name, owner = f"{chaincode}-{organisation.name}", organisation.name
         if served.current is not None and owner not in elsewhere:
-            # Rules without a copy must keep their address, because another would restart their process.
+            # A contract of 0.3.0 or earlier (`has_copy` is false) keeps its address: a change would restart it.
             address = loopback_address(organisation) if served.current.has_copy else organisation.chaincode
             processes.append(ContractProcess(name, owner, served.current, address, f"{owner}.chaincode"))
         if served.upgrade is not None and owner not in elsewhere:

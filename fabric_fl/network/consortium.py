@@ -72,8 +72,8 @@ class Guest:
 
     Attributes:
         operator: Name of the organisation whose peers it uses.
-        blobs: URL at which it publishes: a bucket, or its share of its operator's store.
-        quota_gb: The room that it may take in its operator's store, in gigabytes.
+        blobs: URL at which it publishes: a bucket, or its folder in its operator's store.
+        quota_gb: The space that it may use in its operator's store, in gigabytes.
     """
 
     name: str
@@ -237,7 +237,7 @@ class Consortium:
     def to_json(self) -> dict[str, Any]:
         """Return the consortium's settings as a dictionary that can be stored as JSON."""
         record = dataclasses.asdict(self)
-        if not self.guests:  # Founders compare the digest of this record, also with earlier releases.
+        if not self.guests:  # Omit the key, so that the record's digest matches that of releases without guests.
             del record["guests"]
         return record
 
@@ -250,7 +250,7 @@ class Consortium:
                 "orderers": tuple(Address(**address) for address in record["orderers"]),
                 "batch": Batch(**record["batch"]),
                 "guests": tuple(Guest(**guest) for guest in record.get("guests", ())),
-                # records of older versions have none
+                # Earlier releases did not write this field.
                 "fabric": Versions(**fabric) if (fabric := record.get("fabric")) else None,
                 "organisations": tuple(
                     Organisation(
@@ -259,7 +259,7 @@ class Consortium:
                         peers=tuple(Address(**peer) for peer in organisation["peers"]),
                         ca=Address(**organisation["ca"]),
                         chaincode=Address(**organisation["chaincode"]),
-                        # records of older versions have neither
+                        # Earlier releases did not write these two fields.
                         orderers=tuple(Address(**each) for each in organisation.get("orderers", ())),
                         blobs=organisation.get("blobs"),
                     )

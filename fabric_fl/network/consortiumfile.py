@@ -34,9 +34,9 @@ _IMPLICIT = ("majority", "all", "any")
 _OLDEST = (2, 5)
 _VERSION = r"(0|[1-9][0-9]{0,3})(\.(0|[1-9][0-9]{0,3})){2}"
 _MAX_BYTES = 99 * 1024 * 1024  # Fabric's own ceiling: what fits into one gRPC message
-_NAME = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"  # also a host name
+_NAME = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"  # must be valid in a host name
 _URL = r"[a-z][a-z0-9+.-]*://[^\s@]+"  # no password: all members have this file
-_RESERVED_NAMES = {"devnet", "fabric", "logs", "orderer"}  # directories of .network, and the orderers' own
+_RESERVED_NAMES = {"devnet", "fabric", "logs", "orderer"}  # folders in .network, and the ordering organisation
 
 
 def load_consortium(path: Path) -> Consortium:

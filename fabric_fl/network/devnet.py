@@ -96,7 +96,7 @@ class Definition:
     """A chaincode as devnet defines it.
 
     Attributes:
-        id: Package ID, which identifies the version of the contract's rules; "" if unknown.
+        id: Package ID, which identifies the version of the contract's source code; "" if unknown.
         sequence: Sequence number of the definition.
         policy_changed: Whether the members in its endorsement policy have changed, which needs a new sequence.
     """
@@ -117,7 +117,7 @@ def _contract_definition(plan: Plan, known: Mapping[str, Definition]) -> Definit
         return Definition(wanted, 1)
     if plan.memory:  # an upgrade would restart devnet and lose the ledger
         return defined
-    # the ID is empty if some processes are external, because their rules are unknown
+    # The ID is empty if some chaincode processes are external, because their source code is unknown.
     return Definition(wanted, defined.sequence + (defined.policy_changed or defined.id not in ("", wanted)))
 
 

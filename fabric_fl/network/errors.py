@@ -2,16 +2,16 @@
 
 FabricFLError
 └── NetworkError
-    ├── ConsortiumError     consortium.yaml says something that cannot be
+    ├── ConsortiumError     consortium.yaml is invalid
     ├── EngineError         the engine that was asked for cannot run here
     │   └── DockerError     Docker does not answer, or refused
     ├── PortTakenError      another process listens on a port that the network needs
-    ├── NetworkChangedError what was asked for differs from the network that exists
-    ├── ExchangeError       what another organisation's machine sent does not fit
+    ├── NetworkChangedError the requested settings differ from the existing network's
+    ├── ExchangeError       a file from another organisation's machine does not match this network
     ├── InvitationError     an invitation or a request to join cannot be used
-    ├── OthersAwaitedError  this machine's part waits for what the others send
+    ├── OthersAwaitedError  this machine is waiting for other members, such as for their certificates
     ├── UpgradeError        the installed contract cannot replace the one that runs
-    ├── NoNetworkError      there is nothing to show, log or restart
+    ├── NoNetworkError      there is no such network, program or log
     └── NotReadyError       the network did not endorse in time
 """
 

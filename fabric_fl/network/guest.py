@@ -1,6 +1,7 @@
 """A guest's part of a network: its identities and its profile. It runs no process, and needs none of Fabric's programs.
 
-Its CA is a key in a file instead of a server, and issues the same certificates as a Fabric CA.
+A guest is a member that uses the peers of another member, its operator. Its CA is a key in a file instead of a server,
+and issues the same certificates as a Fabric CA.
 """
 
 from __future__ import annotations

@@ -114,7 +114,7 @@ def up(
             environ[variable] = environ.get(variable) or value
     if any(guest.name in here for guest in consortium.guests):
         return _up_as_guest(place, Plan("fabric", consortium, here=tuple(here)), tell)
-    any_ports = any_ports and not here  # other machines know the ports
+    any_ports = any_ports and not here  # Other machines rely on the configured ports.
     chosen, notice = choose_engine(engine, environ, place)
     _check_chaincodes(consortium, chaincodes)
     _check_local_organisations(consortium, here)
@@ -135,7 +135,7 @@ def up(
         tell(notice)
         programs = chosen.programs(plan, place)
         supervisor = runner_of(place, plan.runtime)
-        kept_ports = {address.port for address in kept}  # A node that moves to another host name holds its port.
+        kept_ports = {address.port for address in kept}  # A node that only changes its host name still uses its port.
         new = {address for address in plan.consortium.addresses().values() if address.port not in kept_ports}
         if not (running := supervisor.is_running()):
             orphans.end(place, grace_s=STOP_SECONDS)
@@ -161,7 +161,7 @@ def up(
             readiness.init_consortium(place, plan)
         if plan.engine != DEVNET:
             _finish_on_fabric(place, plan, supervisor.startup_error, tell, upgrade=upgrade)
-        if plan.engine == DEVNET and (peer := find_program("peer", environ)):  # devnet writes `env` without it
+        if plan.engine == DEVNET and (peer := find_program("peer", environ)):  # Devnet does not add `peer` to `env`.
             for organisation in plan.organisations:
                 extend_path(place.organisation(organisation.name), [str(peer.parent)])
         newcomers = [each for each in plan.organisations if before and each.msp_id not in before.msp_ids]
@@ -227,7 +227,7 @@ def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
         Whether any of the network's processes was running.
     """
     place = Home.at(home)
-    if not place.root.exists():  # somebody removed the directory; processes that still run belong to this network
+    if not place.root.exists():  # The directory was deleted, but the network's processes may still be running.
         ran = bool(orphans.find(place))
         orphans.end(place, grace_s=STOP_SECONDS)
         return ran

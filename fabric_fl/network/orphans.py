@@ -37,7 +37,7 @@ def find_marked(variable: str, value: str) -> list[int]:
     wanted = f"{variable}={value}".encode()
     marked = []
     for entry in Path("/proc").glob("[0-9]*"):
-        # not ours, or gone by now
+        # Skip processes that belong to another user or have exited.
         with suppress(OSError):
             if wanted in (entry / "environ").read_bytes().split(b"\0"):
                 marked.append(int(entry.name))
@@ -51,7 +51,7 @@ def end_marked(variable: str, value: str, grace_s: float) -> None:
 
     def remaining() -> list[int]:
         """Return the IDs of the processes that have the marker in their environment or are still exiting."""
-        # a process that is ending has no environment any more, and still holds its ports
+        # An exiting process has no environment any more, but still holds its ports.
         return [*find_marked(variable, value), *filter(_is_process_exiting, signalled)]
 
     if not poll_until(lambda: not remaining(), 0.05, grace_s):
@@ -69,7 +69,6 @@ def _is_process_exiting(pid: int) -> bool:
 
 
 def _send_signal(pids: list[int], number: signal.Signals) -> None:
-    """Send a signal to each process, ignoring those that have already ended."""
     for pid in pids:
         with suppress(ProcessLookupError):
             os.kill(pid, number)

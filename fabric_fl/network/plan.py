@@ -83,8 +83,7 @@ class Plan:
             consortium=Consortium.from_json(record["consortium"]),
             memory=record["memory"],
             chaincodes=tuple(ExternalChaincode(**chaincode) for chaincode in record["chaincodes"]),
-            here=tuple(record.get("here", ())),  # records of older versions have none
-            # records of older versions have none
+            here=tuple(record.get("here", ())),  # Earlier releases did not write this field or the next ones.
             runtime=record.get("runtime", "native"),
             listen=tuple((port, Address(**address)) for port, address in record.get("listen", ())),
             former=tuple((name, address) for name, address in record.get("former", ())),

@@ -170,8 +170,8 @@ def init_consortium(home: Home, plan: Plan) -> None:
         with connect(home.organisation(organisation.name)) as gateway:
             contract = gateway.network(plan.consortium.channel).contract(plan.consortium.chaincode)
             while True:
-                with suppress(EvaluateError):  # If the record is missing or unreadable, writing it says why.
-                    contract.evaluate("consortium:Read")  # Its own peers may lack the contract.
+                with suppress(EvaluateError):  # If the read fails, `Init` creates the record or reports why.
+                    contract.evaluate("consortium:Read")  # Any peer may answer: local ones may lack the contract.
                     return
                 try:
                     contract.submit("consortium:Init")

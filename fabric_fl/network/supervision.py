@@ -22,7 +22,7 @@ from hlf.osutil.polling import poll_until
 
 STOP_SECONDS = 10  # between SIGTERM and SIGKILL
 LOG_MEGABYTES = 20
-LOG_FILES = 3  # the one that is written and those before it
+LOG_FILES = 3  # the current log and the rotated ones
 _START_SECONDS = 10.0
 # supervisord reports a failed start only if a program exits within two seconds, and on a busy machine failing may take
 # longer. So a program also counts as failing once it has been started this many times.
@@ -35,7 +35,7 @@ class Supervisor:
 
     def __init__(self, home: Home) -> None:
         self._home = home
-        self._seen: defaultdict[str, set[int]] = defaultdict(set)  # process ids by program, since it was told to run
+        self._seen: defaultdict[str, set[int]] = defaultdict(set)  # the process IDs seen for each program
 
     def is_running(self) -> bool:
         """Return whether the network's supervisord answers on its socket."""
@@ -111,7 +111,7 @@ class Supervisor:
         with suppress(*_CONNECTION_ERRORS), self._rpc() as rpc:
             rpc.shutdown()
         poll_until(lambda: not self.is_running(), 0.05, STOP_SECONDS + 5)
-        # also what outlived a supervisord that was killed
+        # Also stop processes that outlived a killed supervisord.
         orphans.end(self._home, grace_s=STOP_SECONDS)
 
     def log_command(self, name: str | None, lines: int, *, follow: bool) -> list[str]:
@@ -175,7 +175,7 @@ class Supervisor:
         from supervisor.xmlrpc import SupervisorTransport
 
         transport = SupervisorTransport(serverurl=f"unix://{self._home.supervisor_socket}")
-        # the address here is a formality: the transport knows the socket
+        # The URL is a placeholder: the transport connects to the Unix socket.
         with xmlrpc.client.ServerProxy("http://127.0.0.1", transport=transport) as proxy:
             yield proxy.supervisor
 
@@ -226,7 +226,7 @@ def _program_section(program: Program) -> str:
         autostart="true",
         autorestart="true",
         startsecs="2",
-        startretries=str(2**31 - 1),  # for ever, a second later each time
+        startretries=str(2**31 - 1),  # for ever; each retry waits a second longer
         stopsignal="TERM",
         stopwaitsecs=str(STOP_SECONDS),
         stopasgroup="true",
@@ -241,7 +241,7 @@ def _program_section(program: Program) -> str:
 def _ini_section(name: str, **options: str) -> str:
     """Format one section of supervisord.conf; reject values that supervisord would misread."""
     for option, value in options.items():
-        if re.search(r"\s[;#]|\n", value):  # a comment or the next line to supervisord
+        if re.search(r"\s[;#]|\n", value):  # supervisord would read these as a comment or a new line.
             raise ValueError(f"supervisord cannot read {option} = {value!r}")
     return "\n".join([f"[{name}]", *(f"{option} = {value}" for option, value in options.items()), ""])
 

@@ -61,7 +61,7 @@ def render(home: Home) -> str:
         "KillMode=mixed",
         f"TimeoutStopSec={6 * STOP_SECONDS}",
     ]
-    if home.supervisor_socket.parent != home.root:  # where commands look for the socket, too
+    if home.supervisor_socket.parent != home.root:  # The socket is under TMPDIR, so the service needs the same one.
         service.append(f"Environment={quoted(f'TMPDIR={tempfile.gettempdir()}')}")
     try:
         return unit("Network of fabric-fl", home.root, ("-m", _MODULE), *service)

@@ -160,7 +160,7 @@ def _choice(function: str, task: str, about: Mapping[str, Any]) -> tuple[str, st
         command = command_line("orders" if orders else "market", "vote", owner, deal, outcome)
         agree = Button("Agree", f"vote_on_{kind}", {owner_field: owner, kind: deal, "outcome": outcome})
         return f"vote to {outcome} {deal} of " + called(owner), command, (agree,)
-    return f"call {function}", command_line("participant", "todo"), ()  # of a newer contract
+    return f"call {function}", command_line("participant", "todo"), ()  # An action that only a newer contract has.
 
 
 def vote(kind: str, subject: str, request: str) -> tuple[str, tuple[Button, ...]]:
@@ -220,7 +220,7 @@ def required_input(task: Mapping[str, Any], me: str | None = None) -> str:
     Returns:
         `TABLE` for a table that follows the task's schema; `ARRAYS` for an .npz file of features and labels; `LOG` for
         logged decisions (offline reinforcement learning); `PROGRAM` if it must run its own training program; or
-        `NOTHING` if it holds none of the columns of a vertical federated analysis.
+        `NOTHING` if it holds none of the columns of a linked analysis.
     """
     if not kind_of(task["model"]["kind"]).trainers:
         return PROGRAM

@@ -100,13 +100,12 @@ def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tup
     for task, models in sorted(charges, key=lambda each: first.get(each[0].id, 0)):
         paid = paid.after(task.cost, models)
         lines.append(_statement_line(paid, task.id, models, first.get(task.id)))
-    if paid.spent != budget.spent:  # paid twice for a lost update, or said after the ledger was restored
+    if paid.spent != budget.spent:  # A lost update was charged twice, or spending was re-entered after a restore.
         lines.append(_statement_line(budget, "", 0, None))
     return tuple(lines)
 
 
 def _statement_line(budget: Budget, task: str, models: int, first: int | None) -> StatementLine:
-    """Return one row of a privacy budget's spending history: a task, and the epsilon spent and left after it."""
     left = max(Decimal(0), Decimal(budget.epsilon) - Decimal(spent_of(budget)))
     return StatementLine(task, models, first, spent_of(budget), f"{left:.2f}")
 

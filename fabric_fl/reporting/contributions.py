@@ -202,7 +202,7 @@ def _grades(task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[s
     """
     grades: dict[str, float] = {}
     for settlement in settlements:
-        # Validators without held-out records count as scorers, and leave every score at 0 and every grade at average.
+        # If no validator has held-out records, all scores are 0 and all contributions average. That is not a rating.
         is_scored = any(settlement.scores.values()) or set((settlement.grades or {}).values()) - {AVERAGE}
         for msp_id, work in scores_of_round(task, settlement).items():
             if work.grade is not None and (msp_id in grades or (is_scored and work.mark is not None)):

@@ -79,7 +79,7 @@ def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure
     )
     checked = _group_by_task(ledger.records(Validation, {"participant": msp_id}))
     everything = list(ledger.tasks())
-    # An analysis that holds out no records reports only how far its common coefficients have moved.
+    # Without held-out records, an analysis's only metric is the change in the shared coefficients: no disclosure.
     held_out = {task.id for task in everything if kind_of(task.model.kind).holds_out}
     measured = {task: openings for task, openings in measured.items() if task in held_out}
     tasks = [task for task in everything if task.id in {*updates, *messages, *measured, *checked}]
@@ -114,7 +114,7 @@ def by_history(ledger: FLLedger) -> Times:
     """
 
     def times(records: Sequence[Record]) -> Span | None:
-        # those of a task are in the order of its rounds
+        # A task's records are in round order, so the first and the last suffice.
         ends = (records[0], records[-1]) if hasattr(records[0], "task") else records
         sent = [moment for record in ends for moment in _write_times(ledger, record)]
         return (min(sent), max(sent)) if sent else None
@@ -147,7 +147,6 @@ def _write_times(ledger: FLLedger, record: Record) -> Iterator[int]:
 def _disclosure(
     task: str, sent: Iterable[tuple[str, Sequence[Record]]], readers: Sequence[str], times: Times
 ) -> Disclosure:
-    """Build one entry of the disclosure log: what was sent in a task, when, and who could read it."""
     gone = [(what, times(records)) for what, records in sent if records]
     return Disclosure(task, tuple(what for what, _ in gone), tuple(readers), tuple(when for _, when in gone))
 

@@ -194,5 +194,4 @@ def metric_text(value: float) -> str:
 
 
 def _figures_as_dict(figures: Figures) -> dict[str, float]:
-    """Return a validator's metrics, or the validators' medians, as a dict, with the number of `examples` if known."""
     return {**figures.metrics} | ({} if figures.examples is None else {"examples": figures.examples})

@@ -1,4 +1,4 @@
-"""Write the privacy notices that say who can read which columns in a vertical federated (linked) analysis."""
+"""Write the privacy notices of a linked analysis, whose parties hold different columns about the same people."""
 
 from __future__ import annotations
 
@@ -23,16 +23,15 @@ def before_joining(task: Task) -> str:
 
 
 def column_privacy(task: Task) -> str:
-    """Return a notice that a vertical federated analysis encrypts its columns, and what collusion can reveal."""
+    """Return a notice that a linked analysis encrypts its columns, and what collusion can reveal."""
     schema, crossing = _linked_schema(task)
     together = _collusion_warning(schema, crossing)
     return f"columns are encrypted: no single organisation can read another's. {together}"
 
 
 def _linked_schema(task: Task) -> tuple[Schema, LinkedLayout]:
-    """Return a linked task's schema, and the record of which organisation holds each column."""
     terms = DataSpec.from_text(task.data or "")
-    assert terms.crossing is not None  # asked of tasks that have it
+    assert terms.crossing is not None  # Callers pass only linked analyses.
     return terms.schema, terms.crossing
 
 

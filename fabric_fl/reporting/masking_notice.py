@@ -14,7 +14,7 @@ from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 def privacy(task: Task) -> str:
     """Return in a sentence who can read the updates of a task."""
     if task.crossing is not None:
-        from fabric_fl.reporting.linked_notice import column_privacy  # with numpy, for which other tasks do not wait
+        from fabric_fl.reporting.linked_notice import column_privacy  # Imported late, because it loads numpy.
 
         return column_privacy(task)
     if task.masking is None:
@@ -32,7 +32,6 @@ def privacy(task: Task) -> str:
 
 
 def _has_group_of_three(task: Task) -> bool:
-    """Return whether any of a task's secure aggregation groups has only three members, the minimum."""
     return any(len(group) == MIN_GROUP_SIZE for group in task.groups)
 
 

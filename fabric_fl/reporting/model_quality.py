@@ -16,9 +16,9 @@ from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schema import CELLS, Number
 
 _HIGHER_IS_BETTER = ("accuracy", "auc", "f1", "precision", "recall")
-"""Metrics of which more is better; of a loss or an error, less is."""
+"""Metrics for which higher values are better. For all others, lower is better."""
 _METRIC_PREFERENCE = ("accuracy", "mae", "rmse", "auc", "f1", "recall", "precision", "loss")
-"""Which of its metrics describes a task that has several: the first one in this order."""
+"""A task's main metric is the first of these that it has."""
 
 _DIVERGED = "The newest common model has diverged: its loss is infinite."
 
@@ -188,7 +188,6 @@ def _quality_sentence(
 
 
 def _three_significant_digits(value: float) -> str:
-    """Format a number with three significant digits: 0.0123, 5.61, 1,230."""
     places = 2 - math.floor(math.log10(value)) if value > 0 else 0
     return f"{round(value, places):,.{max(0, places)}f}"
 
@@ -196,7 +195,7 @@ def _three_significant_digits(value: float) -> str:
 def _accuracy_sentence(value: float, guess: float | None, terms: DataSpec | None, examples: int | None) -> str:
     """Return a sentence with the model's accuracy, beside that of always guessing the commonest class if known."""
     digits = 0 if examples is None else decimals(examples) - 2
-    about = "about " if examples is None else ""  # a masked task opens rounded shares
+    about = "about " if examples is None else ""  # Masked tasks publish only a rounded accuracy.
     own = f"The common model is right for {about}{100 * value:.{digits}f} of 100 {'records' if terms else 'examples'}"
     usual = commonest_outcome(terms) if terms else None
     if guess is None or usual is None:

@@ -24,7 +24,7 @@ def question(kind: str, subject: str) -> str:
     """
     if kind == CANCEL:
         return f"Shall the task {subject} end?"
-    if kind not in _QUESTIONS:  # of a newer contract
+    if kind not in _QUESTIONS:  # A kind of motion that only a newer contract has.
         return f"{kind} {subject}?"
     begins, ends = _QUESTIONS[kind]
     return begins + called(subject) + ends

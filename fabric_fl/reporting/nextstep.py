@@ -1,6 +1,6 @@
 """Build the consortium's to-do list, most urgent first: who should do what, why, and with which command.
 
-One function decides it for the command line and the pages. With a connection to the ledger::
+The command line and the web pages share this list. With a connection to the ledger::
 
     steps = next_steps(session.ledger, session.msp_id)
 
@@ -8,9 +8,8 @@ and in the web interface, from one snapshot of the local copy::
 
     steps = queries.todo.steps(snapshot, caller)
 
-The first step is the most urgent one: a headline, or the one line that a command ends with. If no step `must` be
-taken, everything is all right. Texts are sentences that name organisations by their MSP ids;
-`fabric_fl.ledger.display_names.named` puts the registered names before them.
+Commands print the most urgent required step as their last line. If no step has `must` set, nothing is blocked. Texts
+name organisations by MSP ID; `fabric_fl.ledger.display_names.named` adds their registered names.
 """
 
 from __future__ import annotations
@@ -54,10 +53,10 @@ from fl_chaincode.records import (
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 _TASKS = 20
-"""In how many running tasks to look for others that the task waits for."""
+"""The most running tasks that are checked for organisations that they wait for."""
 
 _STALLED = 4
-"""A task has stalled if its last this many models are no better than the same number before them."""
+"""A task has stalled if its last `_STALLED` models are no better than the `_STALLED` models before them."""
 
 Runs = Callable[[str], bool | None]
 Quiet = Callable[[str], float | None]
@@ -272,7 +271,7 @@ def _absence_steps(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], a
                 name,
                 buttons=(button,),
             )
-        return  # otherwise it is a choice, whether to wait for the others
+        return  # While others may still join, starting without them is optional.
     yield _continue_without(ledger, task, left, why)
 
 
@@ -281,7 +280,7 @@ def _continue_without(ledger: FLLedger, task: Task, left: tuple[str, ...], why: 
     name, following = name_of(task), next_name(ledger, task.id)
     disclosed = disclosure(ledger, task, following, left)
     command = without_command(task, following, left, accept=bool(disclosed))
-    # No button accepts a disclosure.
+    # If continuing would expose an update, the user must accept that on the command line, so offer no such button.
     button = (None if disclosed else without_button(task, following, left)) or cancel_button(task.id)
     if command is not None:
         what = f"continue {name} without " + all_of(left)

@@ -14,7 +14,7 @@ from fl_chaincode.incentives import merit_rule
 from fl_chaincode.incentives.standing_rule import MIN_SCORERS
 from fl_chaincode.records import Account, Settlement, Standing, Task
 
-_POINT = 1000  # a point is a thousandth of the loss, a score is in millionths
+_POINT = 1000  # Scores are in millionths of the loss, and are shown in points, which are thousandths.
 POINTS = "Scores are in points: thousandths of the loss on the scorer's held-out records."
 _TOO_FEW = "Fewer than two others scored its update, so this round adds nothing to its points."
 
@@ -273,5 +273,4 @@ def grade(value: int) -> str:
 
 
 def _count_of(number: int, what: str) -> str:
-    """Return a number with its noun in the singular or plural, such as "1 round" or "3 rounds"."""
     return f"{number} {what}" if number == 1 else f"{number} {what}s"

@@ -78,13 +78,13 @@ def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
     """
     shown: dict[int, RoundProgress] = {}
     over: set[int] = set()
-    # the stream is opened before the first look, so that nothing falls between the two
+    # Open the event stream before the first read, so that no change is missed.
     with ledger.events(task) as events:
         happened = iter(events)
         while True:
             status = ledger.status(task)
             unsettled = {committed.round.number for committed in status.unsettled}
-            # as the status has it, which was read first: what ends after it is shown once more
+            # The last round that had ended when `status` was read. Later rounds are read again next time.
             final = status.round.number if status.round.final else status.round.number - 1
             for number in sorted(set(range(1, status.round.number + 1)) - over):
                 each = _read_one_round(ledger, task, number)
@@ -99,7 +99,6 @@ def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
 
 
 def _read_one_round(ledger: FLLedger, task: str, number: int) -> RoundProgress:
-    """Return one round's progress, without reading the task's other rounds."""
     round_ = ledger.round(task, number)
     settlement = ledger.find_settlement(task, number) if round_.status == COMMITTED else None
     return _read_round_progress(ledger, round_, settlement)

@@ -1,7 +1,7 @@
 """Find out whether a model was trained on data whose owner has since revoked their use, to warn the model's users.
 
-The contract marks a model with the declarations of its own task that were revoked since. A task can begin with another
-task's model. Then what went into that one is in its own models, too.
+An organisation registers its data on the ledger in a declaration, which it can revoke. The contract marks only the
+models of the task that used the data. This module also follows tasks that started from such a model.
 """
 
 from __future__ import annotations

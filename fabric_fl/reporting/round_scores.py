@@ -1,6 +1,6 @@
 """Look up how each organisation's update was scored in one round, for display.
 
-Each has a score and, under rules whose scores add up, a grade.
+Each has a score (`mark`) and, if the scoring rule accumulates scores over rounds, a contribution so far (`grade`).
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ def scores_of_round(task: Task, settlement: Settlement) -> dict[str, RoundScore]
     `settlement` is the ledger's record of the round's scores and payments. Only scoring rules that accumulate scores
     over rounds record a contribution. With secure aggregation, each member gets the values of its group.
     """
-    if settlement.grades is None:  # only rules whose scores add up have grades
+    if settlement.grades is None:  # The scoring rule does not accumulate scores.
         return {msp_id: RoundScore(score) for msp_id, score in settlement.scores.items()}
     scores: dict[str, RoundScore] = {}
     for group in scored_groups(task):
-        first = group[0]  # the ledger names a group's mark and grade after it
+        first = group[0]  # The ledger stores a group's values under its first member's MSP ID.
         if first in settlement.scores:
             heard = len(set(settlement.scorers) - set(group)) >= MIN_SCORERS
             earned = RoundScore(settlement.scores[first] if heard else None, settlement.grades.get(first))

@@ -1,9 +1,11 @@
 """Detect from a task's contribution scores which organisations sent zero, copied or harmful updates, and say so.
 
-The scores are those of the rule `merit`.
+It needs the scoring rule `merit`, which gives each update two scores: how much it lowered the loss, and how much of
+that earlier updates do not explain (its novelty).
 
-A contribution adds up a whole task, so it can stay near 1 while a member sends nothing useful, and it is near 1 for all
-members if the scorers disagree. Both are found here, from the opened scores on the ledger.
+An organisation's contribution (1 is average) covers the whole task, so it can stay near 1 while the organisation sends
+nothing useful. It is also near 1 for everyone if the validators disagree. This module detects both cases from the
+scores that validators revealed on the ledger.
 """
 
 from __future__ import annotations
@@ -27,16 +29,19 @@ if TYPE_CHECKING:
 
 # The limits were chosen with `make bench-scores`, which shows how often each finding occurs for honest members.
 _MEASURABLE = 50
-"""If the typical score has fewer millionths, a score of 0 may be due to rounding."""
+"""In millionths. If a round's typical score is smaller, a score of 0 may be due to rounding."""
 
 _NEGLIGIBLE = 500
-"""A score for new work is as good as 0 if the typical update's is this many times as large."""
+"""A novelty score counts as 0 if the typical update's is this many times as large."""
 
 _BY_CHANCE = 10
-"""Honest updates do harm now and then. Harm is reported if it occurs in more than one of this many rounds."""
+"""Honest updates sometimes raise the loss, so harm is reported only if it occurs in over 1 / `_BY_CHANCE` of rounds."""
 
 _DOUBTFUL = 3
-"""With this many neutral points for each typical point, an update that does not help still has a ratio of 0.75."""
+"""Scores are too uncertain if `merit_rule.neutral_points` is this many times the typical score.
+
+An update that does not help at all is then still rated 0.75 of the typical one.
+"""
 
 _NEAR_AVERAGE = AVERAGE // 5
 
@@ -163,7 +168,7 @@ def _kinds(
         for unit in helped
     }
     effect = median_high(median_high(abs(score) for score, _ in scores) for scores in given.values())
-    # The score for new work is never above that for helping, so harm does not show whether anything was new.
+    # The novelty score never exceeds the score for the loss, so the part that only reflects harm is subtracted.
     novelty = median_high(max(abs(new - min(0, score)) for score, new in scores) for scores in given.values())
     for unit, tally in helped.items():
         if effect >= _MEASURABLE and _is_majority([scores == (0, 0) for scores in given[unit]]):
@@ -205,7 +210,6 @@ def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
 
 
 def _is_majority(votes: Sequence[bool]) -> bool:
-    """Return whether more than half of the boolean votes are true."""
     return 2 * sum(votes) > len(votes)
 
 

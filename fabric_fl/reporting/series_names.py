@@ -59,7 +59,7 @@ def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str])
     masking = replace(task.masking, groups=min(task.masking.groups, len(trainers) // MIN_GROUP_SIZE), v=MASKING)
     try:
         shown = MaskedTasks(ledger).exposed(replace(task, id=name, trainers=trainers, masking=masking))
-    except LedgerFormatError:  # No waiver is recommended, so creating the continuation refuses and names the cause.
+    except LedgerFormatError:  # Suggest no waiver. Creating the new task will then fail, and explain why.
         return ""
     if not shown:
         return ""

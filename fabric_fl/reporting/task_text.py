@@ -131,7 +131,6 @@ def _stop_rule_phrase(stop: dict[str, Any]) -> str:
 
 
 def _every_n_models(models: int) -> str:
-    """Return "each model" for 1, otherwise a phrase such as "every 5 models"."""
     return "each model" if models == 1 else f"every {models} models"
 
 

@@ -7,7 +7,7 @@ from fabric_fl.ledger.display_names import in_words, organisations
 from fl_chaincode.records import Task
 
 DRAWN = 7
-"""How many validators there are if the task's file does not name them."""
+"""How many validators are drawn by lot if the task file names none."""
 _MANY = 9
 """With more validators there is a warning: each of them reads every update."""
 
@@ -43,6 +43,6 @@ def traffic_warning(task: Task, *, in_form: bool = False) -> str:
 def format_bytes(count: int) -> str:
     """Format a number of bytes in kB, MB, GB or TB, with three significant digits."""
     for unit, scale in (("TB", 1e12), ("GB", 1e9), ("MB", 1e6)):
-        if count >= 0.9995 * scale:  # Three digits would round it to 1000 of the next smaller unit.
+        if count >= 0.9995 * scale:  # From 999.5 MB on, for example, three digits would print as 1e+03 MB.
             return f"{count / scale:.3g} {unit}"
     return f"{count / 1e3:.3g} kB"

@@ -65,7 +65,7 @@ def _visibility_clauses(task: Task, member: str | None, known: MaskedTasks | Non
         return
     try:
         cases = (*known.exposed(task), *known.approximately_exposed(task))
-    except LedgerFormatError as error:  # Creating and joining refuse then. A description only says so.
+    except LedgerFormatError as error:  # A task is too new to check. Say so, instead of failing.
         yield SEVERAL, error.message
         return
     yield from ((SEVERAL, str(case)) for case in cases)

@@ -101,7 +101,7 @@ def score_gains(
     has_one_group = bool(inputs.groups) and len(rows) < 2
     bound = inputs.bound if inputs.groups else None
     known, origins = _add_aborted_updates(rows, earlier, aborted)
-    # Only reading goes on beside the trainer: the limit on linear algebra's threads would change its last bits.
+    # Only file reading runs in parallel with the trainer: limiting the BLAS threads would change its last bits.
     with ThreadPoolExecutor(1) as reader:
         wanted = [] if has_one_group else [*rows, *known]
         reading = reader.submit(held.updates, wanted, base.layout.size, bound, base.layout)

@@ -106,5 +106,4 @@ def score_round(
 
 
 def _read_model_file(file: BlobFile) -> ModelBlob:
-    """Read a model from its blob file, checking the file's size and SHA-256."""
     return read_model(file.path, file.digest, file.size)

@@ -130,5 +130,4 @@ def _write_zero_update(inputs: RoundInputs, update: UpdateInput, layout: Layout,
 
 
 def _read_model_file(file: BlobFile) -> ModelBlob:
-    """Read a model from its blob file, which is checked against its expected size and SHA-256."""
     return read_model(file.path, file.digest, file.size, file.verified)

@@ -31,7 +31,7 @@ BLOCK = 1 << 13
 MAX_CACHED_ELEMENTS = 1 << 24
 """Elements of all updates together that are kept in memory, 64 MB of float32."""
 
-_PIECE = 1 << 16  # elements that are read at a time where they are kept
+_PIECE = 1 << 16  # elements read at a time when filling the cache
 
 
 class Updates:
@@ -134,12 +134,11 @@ def _single_threaded_blas() -> Iterator[None]:
     The product for one chunk of the updates is finished before another thread would wake up, especially if several
     organisations share a machine.
     """
-    with _lock, _linear_algebra().limit(limits=1, user_api="blas"):  # the limit is the whole process's
+    with _lock, _linear_algebra().limit(limits=1, user_api="blas"):  # The limit applies to the whole process.
         yield
 
 
 def _sum_arrays_in_float64(parts: Iterator[Float32]) -> Float64:
-    """Return the element-wise sum of float32 arrays, computed in float64."""
     return np.asarray(sum(part.astype(np.float64) for part in parts), np.float64)
 
 

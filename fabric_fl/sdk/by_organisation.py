@@ -73,7 +73,8 @@ def _by_name(option: str, value: Any, name_of: Callable[[str], str]) -> dict[str
             names[key] = None
         if names[key] is None:
             unknown.append(repr(key))
-    if len(unknown) == len(value) and option not in ("fit", "evaluate", "client", "examples"):  # These are no dicts.
+    # For these options, a dict can only mean one value per organisation.
+    if len(unknown) == len(value) and option not in ("fit", "evaluate", "client", "examples"):
         return None
     if unknown:
         raise OptionError(

@@ -30,7 +30,7 @@ def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStac
     settings = profile.participant
     gateway = resources.enter_context(connect_gateway(profile))
     query = partial(query_peer, profile.peer, profile.identity, settings.channel, "qscc")
-    pinned = profile.folder / PINNED_BLOCK  # A guest has one.
+    pinned = profile.folder / PINNED_BLOCK  # Only a guest, which uses its operator's peer, has this file.
     roots = PinnedRoots(pinned.read_bytes(), query) if pinned.exists() else ChannelRoots(profile, settings.channel)
     network, caller = gateway.network(settings.channel), Caller.from_creator(profile.identity.serialize())
 

@@ -180,6 +180,5 @@ def _with_checksums_of(existing: Task, draft: TaskDraft) -> TaskDraft:
 
 
 def _could_be_own_code(model: Any, fields: Mapping[str, Any]) -> bool:
-    """Return whether to suggest training with the user's own code: a model object is given, and no privacy noise."""
     is_already = isinstance(model, ModelDescription) and bool(kind_of(model.kind).own_code)
     return not (model is None or isinstance(model, Mapping) or is_already or fields.get("privacy"))

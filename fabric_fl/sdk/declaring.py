@@ -39,7 +39,7 @@ def declare(
         declared = declare_examples(ledger, msp_id, purpose, data, member.private)
     if limits[0] is not None:
         set_privacy_budget(ledger, msp_id, purpose, limits[0], limits[1])
-        member.spending.restore_ledger()  # The ledger may be older than the first budget.
+        member.spending.restore_ledger()  # The ledger may have been restored from before the first budget.
     return declared
 
 

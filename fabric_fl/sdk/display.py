@@ -17,7 +17,6 @@ class PrintableTable(ABC):
         """Return the headings and the rows."""
 
     def _notes(self) -> Sequence[str]:
-        """Return the sentences to print below the table."""
         return [self.note] if self.note else []
 
     def __repr__(self) -> str:

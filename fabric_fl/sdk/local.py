@@ -63,7 +63,7 @@ if not (has_input(0) and os.read(0, 1)):
 """
 """A watchdog program that stops the network if this process ends without closing it, as when it is killed.
 
-It does not wait for the end of its input, which forked workers keep open.
+It cannot rely on its standard input closing, because forked workers keep that open.
 """
 
 

@@ -146,7 +146,7 @@ def _call_on_round(on_round: OnRound, round_: CommittedRound) -> None:
     """Call the user's `on_round`. Only warn if its model was deleted; add a note to any other exception."""
     try:
         on_round(round_)
-    except BlobMissingError as error:  # Otherwise, no call with this function could continue a long task.
+    except BlobMissingError as error:  # Old models are deleted, so raising would make every retry fail.
         logger.warning("`on_round` is left out from model %d, because %s", round_.number, error.message)
     except Exception as error:
         error.add_note(f"This happened in `on_round`, for model {round_.number}. The same call continues the task.")

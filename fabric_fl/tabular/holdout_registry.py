@@ -29,7 +29,7 @@ class FirstSchemas:
     """
 
     def __init__(self, private: Path) -> None:
-        self._file = private / ".holdouts"  # no task has such an id
+        self._file = private / ".holdouts"  # The leading dot avoids a clash with any task's ID.
 
     def __iter__(self) -> Iterator[Schema]:
         """Yield the schemas, oldest first."""

@@ -269,7 +269,7 @@ class OwnTable:
         group = whole.schema.group
         if (
             group is None or other is None or self._holdout is self._data
-        ):  # The same table is only measured, not trained on.
+        ):  # A table that is its own holdout is only evaluated, so nothing is removed.
             return whole
         assert whole.groups is not None
         assert other.groups is not None

@@ -39,7 +39,7 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
     if terms.plan is None and before is None:
         return
     _require_unchanged(task, _changes(terms, before, task, agreed))
-    assert terms.plan is not None  # or it would differ
+    assert terms.plan is not None  # A removed plan was rejected just above.
     if terms.plan.has_lapsed and agreed is None and not follows_result(task) and ledger.status(task.id).absent:
         raise PlanError(
             f"{name_of(task)} was to begin by {date_in_words(terms.plan.until)}, and not all had joined by then",

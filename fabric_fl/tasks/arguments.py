@@ -30,7 +30,7 @@ _REMEDY = "Correct that argument. `fabric-fl task fields` describes every field.
 _TORCH_ARGUMENTS = ("input", "trained", "lora", "classes")
 _PARENT_FIELD = dict.fromkeys(TrainingSpec.__annotations__, "training")
 _NAMES_IN_OTHER_LIBRARIES = {"lr": "learning_rate", "local_epochs": "epochs", "num_rounds": "rounds"}
-"""What other libraries call a field."""
+"""The names of task fields, by the names that other libraries use for them."""
 
 
 def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = None) -> TaskDraft:
@@ -67,20 +67,20 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     if model is None or isinstance(model, Mapping):
         fields["model"] = model if "loss" not in fields else {**(model or {}), "loss": loss_name(fields.pop("loss"))}
     else:
-        brought = unwrapped(model)
-        library = described_library_of(brought.model)
-        if library is not None and brought.loss is None:
-            brought = Unwrapped(brought.model, *library.compiled(brought.model))
-        loss = fields.get("loss", brought.loss)
-        described = _describe_model(library, brought, fields)
-        notes = _collect_metric_names(brought, described, fields)
-        if getattr(brought.model, "optimizer", None) is not None and "client_optimizer" not in fields:
+        original = unwrapped(model)
+        library = described_library_of(original.model)
+        if library is not None and original.loss is None:
+            original = Unwrapped(original.model, *library.compiled(original.model))
+        loss = fields.get("loss", original.loss)
+        described = _describe_model(library, original, fields)
+        notes = _collect_metric_names(original, described, fields)
+        if getattr(original.model, "optimizer", None) is not None and "client_optimizer" not in fields:
             training = fields.get("training", {})
             if "optimizer" not in training:
-                optimizer = brought.model.optimizer
+                optimizer = original.model.optimizer
                 fields["training"] = optimizer_fields(optimizer) | training
         if library is not None:
-            compare = partial(library.require_same_training, brought.model, loss, optimizer, described)
+            compare = partial(library.require_same_training, original.model, loss, optimizer, described)
     _convert_optimizers(fields)
     continues = isinstance(model, Mapping) and "from" in model
     if "masking" not in fields and (not continues or "masking" in turned_off):
@@ -114,9 +114,9 @@ def _require_known_argument(name: str) -> None:
         raise _argument_error(f"there is no field {name}" + (f"; did you mean {similar[0]}?" if similar else ""))
 
 
-def _describe_model(library: DescribedLibrary | None, brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
+def _describe_model(library: DescribedLibrary | None, original: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
     """Convert a Keras or PyTorch model to a `ModelDescription`, and pop the arguments used for it from `fields`."""
-    model, loss = brought.model, fields.pop("loss", brought.loss)
+    model, loss = original.model, fields.pop("loss", original.loss)
     if isinstance(model, ModelDescription):
         if loss is not None and loss_name(loss) != model.loss:
             raise _argument_error(f"the model is described with the loss {model.loss}, not {loss_name(loss)}")
@@ -135,7 +135,7 @@ def _describe_model(library: DescribedLibrary | None, brought: Unwrapped, fields
     return library.describe(model, loss_name(loss), fields)
 
 
-def _collect_metric_names(brought: Unwrapped, described: ModelDescription, fields: dict[str, Any]) -> list[str]:
+def _collect_metric_names(original: Unwrapped, described: ModelDescription, fields: dict[str, Any]) -> list[str]:
     """Set `fields["metrics"]` to the names of the requested metrics and of those compiled into the model.
 
     Return a note for the user if the model has metrics that a task cannot express.
@@ -144,9 +144,9 @@ def _collect_metric_names(brought: Unwrapped, described: ModelDescription, field
     requested, unknown = metric_names(given if isinstance(given, list | tuple) else [given])
     if unknown:
         raise _argument_error(f"metrics: a task cannot express {', '.join(unknown)}")
-    own, unknown = metric_names(brought.metrics)
+    own, unknown = metric_names(original.metrics)
     unknown += [name for name in own if not is_known(described.loss, name)]
-    # Validators measure the accuracy unasked.
+    # Validators always measure the accuracy, so it need not be listed.
     if names := list(dict.fromkeys([*requested, *(name for name in own if name not in (*unknown, "accuracy"))])):
         fields["metrics"] = names
     return [f"A task cannot express these metrics, so nobody measures them: {', '.join(unknown)}."] if unknown else []
@@ -176,8 +176,8 @@ def _merge_settings(fields: dict[str, Any], part: str, settings: Mapping[str, An
     `source` names the argument from which the settings came, for the error message.
     """
     given = fields.get(part, {})
-    if twice := [name for name in settings if name in given and given[name] != settings[name]]:
-        raise _argument_error(f"{source} and {part} give different values for {twice[0]}; leave out one of them")
+    if conflicts := [name for name in settings if name in given and given[name] != settings[name]]:
+        raise _argument_error(f"{source} and {part} give different values for {conflicts[0]}; leave out one of them")
     fields[part] = {**settings, **given}
 
 
@@ -204,5 +204,4 @@ def _incomplete_model_error(sentence: str) -> TaskFileError:
 
 
 def _argument_error(sentence: str) -> TaskFileError:
-    """Return a `TaskFileError` about a wrong argument of `create_task`."""
     return TaskFileError(f"{_CALL}: {sentence}", remedy=_REMEDY)

@@ -58,7 +58,8 @@ def declare_data(
     key = declaring_key(private or _user_state_dir(msp_id))
     digest, plain = _keyed_and_plain_digests(data, key)
     num_examples = count_examples(data, reading) if num_examples is None else num_examples
-    if any(declaration.digest == plain for declaration in ledger.declarations(msp_id)):  # known for any purpose
+    # Members already know the plain digest, so keep using it.
+    if any(declaration.digest == plain for declaration in ledger.declarations(msp_id)):
         digest = plain
     return _declare_once(ledger, msp_id, purpose, digest, num_examples, last_round)
 
@@ -164,5 +165,4 @@ def count_examples(data: Path, reading: ReadingOptions | None) -> int:
 
 
 def _data_file_error(message: str) -> DataError:
-    """Return the `DataError` (FL-DATA-FILE) for a training data file that cannot be used."""
     return DataError(message, code="FL-DATA-FILE", remedy=_REMEDY)

@@ -17,7 +17,7 @@ from hlf.osutil.strictyaml import Field
 DELTA = "0.00001"
 """The default delta of (epsilon, delta)-differential privacy."""
 
-_MAX_NOISE = 10**9  # thousandths of noise, beyond which nothing can be learnt
+_MAX_NOISE = 10**9  # in thousandths; with more noise, nothing can be learnt
 
 
 def read_privacy(given: Field, spec: Mapping[str, Any], earlier: PrivacySpec | None = None) -> dict[str, Any]:
@@ -58,7 +58,7 @@ def calibrate_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds:
         cost = privacy_accountant.cost(_thousandths_to_decimal_text(thousandths), batches, epochs * batches)
         return privacy_accountant.fits(epsilon, delta, privacy_accountant.compose([0] * len(cost), cost, rounds))
 
-    low, high = 10, 10_000  # 0.01, below which the contract takes none
+    low, high = 10, 10_000  # in thousandths; the contract accepts no noise below 0.01
     while not fits(high):
         low, high = high, 10 * high
         if high > _MAX_NOISE:

@@ -14,7 +14,7 @@ _ALWAYS = (
     *("training", "server", "aggregation", "quantisation", "scoring", "stop", "masking"),
 )
 _CHOICES = {"server": "step", "aggregation": "rule", "scoring": "rule", "stop": "metric"}
-"""The setting of a field on which its other settings depend."""
+"""For each nested field, the setting that selects an option. Its other settings depend on that option."""
 _OF_TRAINING = {"optimizer": ("learning_rate", *SETTINGS), "algorithm": ("mu",)}
 
 
@@ -22,7 +22,7 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     """Return a new task's fields, with those that it omits copied from the earlier task that it continues.
 
     A setting that depends on a changed field is not copied: a new optimizer gets its default learning rate, for
-    example. Narrow updates stay narrow, with the `bits` that suit the new task's masking.
+    example. If the earlier task has 8 or 16 `bits`, the new one gets the width that suits its masking.
 
     Args:
         earlier: The task that is continued.

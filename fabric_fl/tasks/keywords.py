@@ -21,7 +21,7 @@ _OF_THE_CALL = {
     "sending": "`sealed`",
     "scoring": in_yaml(RECOMMENDED_SCORING),
 }
-"""Defaults in which the call differs from a task file."""
+"""The defaults of `create_task` that differ from those of a task file, as text for its docstring."""
 
 
 def with_task_fields(method: F) -> F:

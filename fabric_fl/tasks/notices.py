@@ -18,9 +18,9 @@ from fl_chaincode.records import Task
 from fl_chaincode.specification import narrow_bits
 
 _LARGE_MODEL_BYTES = 50 * 10**6
-"""From this size on, a model takes 20 seconds on a line of 20 Mbit/s, and its creator is told what a round needs."""
+"""From this model size on, the creator is told what a round needs. Its transfer takes 20 seconds at 20 Mbit/s."""
 _TRAINER_MEMORY = 3
-"""How many times the size of its model a trainer's job needs at most, besides the model and its training."""
+"""A trainer's job needs at most this multiple of the model's size in memory, besides what training needs."""
 
 
 def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:

@@ -25,7 +25,7 @@ from fl_chaincode.records import Participant, Task
 from fl_chaincode.training.spec_parser import specification
 
 _SHARED = ("validators", "q", "patience_s", "horizon_rounds", "start")
-"""Fields that the task in which data is counted takes over from the task itself."""
+"""Fields that the task for the initial counts copies from its main task."""
 
 
 def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) -> TaskDraft:
@@ -44,7 +44,7 @@ def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) ->
         TaskFileError: No organisation, or more than one, has registered under a name.
     """
     if draft.uninherited is not None and (made := existing or ledger.find_task(str(draft.spec["id"]))):
-        with suppress(FabricFLError):  # An earlier version may have created it, without inheriting anything.
+        with suppress(FabricFLError):  # Earlier releases did not inherit fields, so try the draft without.
             plain = draft.uninherited()
             plain = resolve(ledger, replace(plain, defaults=plain.defaults | {"sending"}), made)
             if is_same_task(plain.spec, made):
@@ -121,7 +121,7 @@ def _with_original_defaults(spec: dict[str, Any], existing: Task, defaults: froz
     returned unchanged.
     """
     wanted = _as_task_record(spec, existing)
-    if wanted is None:  # the contract says what is wrong with it
+    if wanted is None:  # The specification is invalid, and the contract will report why.
         return spec
     record = existing.to_json()
     others = wanted.keys() - defaults - {"id", "sponsor", "model", "data"}
@@ -135,9 +135,9 @@ def _with_original_defaults(spec: dict[str, Any], existing: Task, defaults: froz
 def _linked_data_with_msp_ids(
     spec: Mapping[str, Any], participants: Sequence[Participant], members: Sequence[str]
 ) -> str:
-    """Return the `data` field of a linked (vertical) analysis, with its parties' names replaced by MSP IDs."""
+    """Return the `data` field of a linked analysis, with its parties' names replaced by MSP IDs."""
     terms = DataSpec.from_text(spec["data"])
-    assert terms.crossing is not None  # what the kind of model fixes follows from it
+    assert terms.crossing is not None
     ids = {part.owner: msp_id_of(part.owner, participants, members=members) for part in terms.crossing.parts}
     for owner, msp_id in ids.items():
         if msp_id not in spec["trainers"]:
@@ -148,7 +148,6 @@ def _linked_data_with_msp_ids(
 
 
 def _has_organisation_lists(spec: Mapping[str, Any]) -> bool:
-    """Return whether a task specification's `trainers` and `validators` are both lists of strings."""
     named = (spec.get("trainers"), spec.get("validators"))
     return all(isinstance(names, list) and all(isinstance(name, str) for name in names) for names in named)
 

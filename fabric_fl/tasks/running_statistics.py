@@ -28,7 +28,7 @@ def statistics_of(kind: str, architecture: str, names: Sequence[str]) -> list[in
 def with_statistics(spec: Mapping[str, Any], initial: bytes) -> tuple[Any, list[str]]:
     """Return a task's `server` with the positions of its model's running statistics, and any warning for the creator.
 
-    A step that is the plain mean anyway stays as it is, and so does one that names its `statistics`.
+    `server` is returned unchanged if it is the plain mean, or already lists its `statistics`.
     """
     server, model = spec["server"], spec["model"]
     if not isinstance(server, dict) or "statistics" in server or (_is_plain_mean(server) and "bits" not in spec):

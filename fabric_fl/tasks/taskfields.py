@@ -24,11 +24,11 @@ _LEAST_HORIZON = 2
 """The default keeps at least so many rounds, because scores compare a round with the one before it."""
 
 NO_DEADLINE = 301
-"""The `patience_s` of a task whose creator has given none. The ledger has no other way to say so. Earlier versions read
-it as five minutes, their own default, and a given 300 remains a deadline."""
+"""The `patience_s` that stands for "no deadline", because the ledger has no field for that. Earlier releases read it as
+about five minutes, their own default. A `patience_s` of 300 is a real deadline."""
 
 MAX_WEIGHT_RATIO = 3
-"""By how many times an update may outweigh the median, if the file does not say it."""
+"""The default cap on an update's weight, as a multiple of the median weight."""
 DEFAULT_RULE: Mapping[str, Any] = {"rule": "norm-bound", "norm": "4", "heaviest": MAX_WEIGHT_RATIO}
 """The default rule for built-in networks. In trials with tables of 50 to 10,000 records, 5 and 20 columns, 0 or 16
 hidden units and 1 or 5 epochs, honest updates had an L2 norm of up to 3.97 in the first round, and below 1 after 6."""
@@ -77,7 +77,7 @@ def in_yaml(value: Any) -> str:
 
 
 RECOMMENDED_SCORING = {"rule": "merit"}
-"""What new tasks are given. A file without `scoring` keeps `standing`, so that released programs can join its task."""
+"""The default of `create_task` and the web form. Task files default to `standing`, which earlier releases know."""
 
 FIELDS: Mapping[str, TaskField] = {
     "schema": TaskField("the version of this format", 1),
@@ -200,7 +200,7 @@ ARGUMENTS: Mapping[str, str] = {
     "lora": "for a PyTorch module, the low-rank adapters that are trained in place of its weights.",
     "classes": "for a PyTorch module, the names of its classes.",
 }
-"""What `create_task` takes besides the fields."""
+"""The arguments of `create_task` that are not task fields."""
 
 LEDGER_NAMES: Mapping[str, str] = {"benefit": "worth"}
 """The fields that the ledger knows by an earlier name. Files and calls can use either."""
@@ -213,13 +213,13 @@ _SERVER_STEP_DEFAULTS = {
     "epsilon": "0.001",
     "initial_preconditioner_value": "0.000001",
 }
-"""What server steps take besides the learning rate: the values with which docs/tasks.md shows them."""
+"""Default settings of the server optimisers, besides the learning rate. docs/tasks.md shows the same values."""
 
 
 def _default_training_settings(given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the defaults for a task's local training settings, adapted to the settings that the user has `given`."""
     usual: dict[str, Any] = FIELDS["training"].default
-    adaptive = given.get("optimizer", "sgd") != "sgd"  # which need smaller steps
+    adaptive = given.get("optimizer", "sgd") != "sgd"  # These optimizers need a smaller learning rate.
     implied = ({"mu": "0.01"} if given.get("algorithm") == FEDPROX else {}) | (
         {"decay_every": 1} if "decay" in given else {}
     )
@@ -227,7 +227,6 @@ def _default_training_settings(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _default_server_step_settings(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the default settings, such as the learning rate, of the server optimiser in `given`, or of FedAvg."""
     step = str(given.get("step", "fedavg"))
     rate = "0.01" if "epsilon" in STEPS.get(step, ()) else "1"
     return {"step": step, "learning_rate": rate} | {name: _SERVER_STEP_DEFAULTS[name] for name in STEPS.get(step, ())}
@@ -275,9 +274,8 @@ def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
         spec["min_updates"] = _default_min_updates(spec)
     if "horizon_rounds" not in given:
         spec["horizon_rounds"] = _default_horizon_rounds(spec)
-    if (
-        _nested_setting(spec, "scoring", "rule") in CUMULATIVE or "privacy" in spec
-    ):  # its creator rehearses before it joins
+    # With `privacy`, the creator tests the noise before it joins, so the task must wait for that.
+    if _nested_setting(spec, "scoring", "rule") in CUMULATIVE or "privacy" in spec:
         spec.setdefault("start", "joined")
     return spec
 

@@ -20,9 +20,9 @@ from fabric_fl.errors import FabricFLError
 from fl_chaincode.records import CANCELLED, RUNNING, Head, Task
 
 COUNTS, CURVES, BENEFIT = "counts", "survival", "worth"
-"""The kinds of model of the tasks around a result."""
+"""The kinds of model of the auxiliary tasks: initial counts, survival curves and benefit."""
 COUNTING = "counting"
-"""The state of a question whose own task does not exist yet."""
+"""The state of a question whose main task does not exist yet."""
 
 _COUNTS_ENDINGS = {2: "-data-2", 1: "-data"}  # by version, the newest first
 _CURVES_ENDING, _BENEFIT_ENDING = "-curves", "-worth"

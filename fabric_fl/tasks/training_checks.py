@@ -102,5 +102,4 @@ def _uses_weighted_mean(spec: Mapping[str, Any]) -> bool:
 
 
 def _model_option_error(message: str, remedy: str) -> ModelError:
-    """Return the `ModelError` (FL-MODEL-OPTION) for a task's unsupported training setting."""
     return ModelError(message, code="FL-MODEL-OPTION", remedy=remedy)

@@ -155,12 +155,10 @@ def create_api(service: Service, results: Results) -> FastAPI:
 
 
 def _error_json_response(error: FabricFLError, status: int) -> JSONResponse:
-    """Return a JSON response with an error's code, message and remedy, and the given HTTP status."""
     return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, status)
 
 
 async def _handle_sdk_error(_: Request, error: Exception) -> JSONResponse:
-    """Answer a `FabricFLError` with its code, message and remedy as JSON, and the matching HTTP status."""
     assert isinstance(error, FabricFLError)
     return _error_json_response(error, status_of(error))
 
@@ -175,7 +173,6 @@ async def _handle_validation_error(_: Request, error: Exception) -> JSONResponse
 
 
 async def _handle_unknown_path(_: Request, error: Exception) -> JSONResponse:
-    """Answer a request for an unknown API path or method with a JSON error."""
     assert isinstance(error, HTTPException)
     problem = FabricFLError(error.detail, code=_UNKNOWN, remedy="/api/v1/openapi.json lists the paths.")
     return _error_json_response(problem, error.status_code)

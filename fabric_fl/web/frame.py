@@ -37,7 +37,7 @@ class Frame:
     path: str
     """The page's address, with its query."""
     section: str
-    """Chooses the entry of the menu: the first part of that address, or "training" for a training task's pages."""
+    """The active menu entry: the first segment of `path`, or "training" for a training task's pages."""
     organisation: str
     """The MSP ID of the organisation whose pages these are."""
     names: Mapping[str, str]
@@ -45,23 +45,23 @@ class Frame:
     us: str
     """This organisation's name."""
     has_devices: bool
-    """Whether devices take part for it."""
+    """Whether devices train on this organisation's behalf."""
     profile: str
-    """Its folder, quoted for a shell; "" if readers may not know it."""
+    """The organisation's folder, quoted for a shell; "" if it is hidden from users."""
     signs: bool
-    """Whether the pages can sign in its name."""
+    """Whether the server may sign transactions for the organisation."""
     person: Person | None
     """Who is logged in."""
     form_token: str
-    """What this session's forms must send."""
+    """The CSRF token that this session's forms must send."""
     may_decide: Callable[[str], bool]
-    """Returns whether the reader can make a decision here, given its name."""
+    """Returns whether the user may perform an action, given its name in `views.actions.DECISIONS`."""
     done: ActionResult[Any] | None
     """The outcome of the action that the user has just submitted."""
     following: MirrorProgress
     """How up to date the copy of the ledger is."""
     news: int
-    """The number of the last change that the page includes."""
+    """The server's change counter when the page was rendered, by which the browser detects later changes."""
     counts_for: Callable[[str], str | None]
     """Returns the question whose initial counts a task collects; None for any other task."""
 
@@ -99,7 +99,6 @@ class Pages:
         return HTMLResponse(self._render_html(request, page), status)
 
     def _render_html(self, request: Request, page: Page) -> str:
-        """Render a page's Jinja template with the page's fields and the variables of the shared layout."""
         return self._templates.get_template(page.template).render(vars(self._layout_variables(request)) | page.values())
 
     def _layout_variables(self, request: Request) -> Frame:

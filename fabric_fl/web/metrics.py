@@ -53,7 +53,6 @@ def metrics(service: Service) -> Route:
 
 
 def _prometheus_gauge(name: str, about: str, value: float) -> Metric:
-    """Return a Prometheus gauge with one value, and `about` as its help text."""
     return GaugeMetricFamily(name, about, value=value)
 
 

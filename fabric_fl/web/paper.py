@@ -183,7 +183,6 @@ class _AnalysisLookup:
         return min(version.timestamp_ms for version in self._ledger.history(key))
 
     def _date_first_written(self, key: str) -> datetime.date:
-        """Return the date, in UTC, on which a ledger key was first written."""
         return datetime.datetime.fromtimestamp(self.written_ms(key) / 1000, datetime.UTC).date()
 
     def described(self, task: Task, report: Report) -> PaperText:

@@ -168,7 +168,7 @@ class _TLSReloadingServer(uvicorn.Server):
             return
         self._stamps = stamps
         try:
-            load_tls(certificate, key, password="")  # a pair that does not fit would break the context in use
+            load_tls(certificate, key, password="")  # Test first: a mismatched pair would break the live context.
             tls.load_cert_chain(certificate, key, password="")
         except (ListeningError, OSError) as error:
             logger.warning("the earlier TLS certificate stays in use: %s", error)

@@ -39,7 +39,7 @@ _NO_BUFFERING_HEADERS = {"Cache-Control": "no-store, no-transform", "X-Accel-Buf
 Position = tuple[int, int]
 """A block and a transaction in it."""
 _LAST = 999_999_999
-"""A transaction's number that no block reaches."""
+"""A transaction index beyond the end of any block."""
 
 
 def event_stream(events: AsyncIterator[str]) -> StreamingResponse:
@@ -178,4 +178,4 @@ def _read_call_events(service: Service, task: str | None, after: Position | None
     events = [f"id: {row[0]}-{row[1]}\ndata: {json.dumps(dict(zip(names, row, strict=True)))}\n\n" for row in rows]
     if len(events) == _BATCH:
         return rows[-1][:2], True, "".join(events)
-    return (rows[-1][:2] if rows else after), False, "".join([*events, _KEEP_ALIVE])  # one answer costs less than two
+    return (rows[-1][:2] if rows else after), False, "".join([*events, _KEEP_ALIVE])  # One write is cheaper than two.

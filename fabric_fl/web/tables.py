@@ -72,7 +72,7 @@ def people_tables(report: Report) -> Iterator[Table]:
     if isinstance(flow, Flow):
         note = ROUNDING if flow.is_recorded and flow.exclusions else flow.sentence
         yield Table("flow", title, ("", "people"), [*flow.lines], (note,))
-    elif flow:  # from another package's analysis
+    elif flow:  # A plug-in's analysis gives plain (label, number) pairs.
         yield Table("flow", title, ("", "records"), [(label, f"{number:,}") for label, number in flow], ())
     if report.people:
         note = "Numbers: mean (standard deviation). Others: how many (share)."
@@ -168,7 +168,7 @@ def _estimate_with_interval(record: Mapping[str, Any], value: str, low: str, hig
     if record[value] is None:
         return ""
     numbers = [record[name] for name in (value, low, high)]
-    if record["ratio"] is None:  # differences have as many digits as their errors
+    if record["ratio"] is None:  # A difference is rounded according to its standard error.
         error = record["standard_error"] or abs(record["coefficient"]) / 10
         cells = ["" if number is None else measured(number, error) for number in numbers]
     else:

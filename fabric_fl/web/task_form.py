@@ -39,13 +39,13 @@ from hlf.osutil.strictyaml import loads
 TABLE, IMAGES = "table", "images"
 _NUMBERS = fields_of(Task, int)
 _SIMPLE = tuple(name for name in fields_of(Task, int, str) if name not in ("data", "sponsor"))
-"""Fields of a task that the form may show as they are."""
+"""The task's integer and text fields, which map directly to form fields."""
 _OPTIONS = dict.fromkeys(fields_of(AggregationSpec, int), "1") | dict.fromkeys(
     fields_of(AggregationSpec, Decimal), "10"
 )
-"""What the form proposes for the options of robust rules."""
+"""The form's default values for the options of robust aggregation rules."""
 _NEEDED = tuple(field.name for field in fields(Task) if is_required(field))
-_LARGEST_BLOB = 64 << 20  # bytes of a model that is drawn while somebody types
+_LARGEST_BLOB = 64 << 20  # The largest model, in bytes, that the form generates while the user types.
 
 
 @dataclass(frozen=True)
@@ -247,7 +247,6 @@ def _model_from_form(values: Mapping[str, str]) -> ModelDescription:
 
     The weights are seeded by the task's ID, so that the same form always gives the same model.
     """
-    # the same task has the same first weights, whenever and wherever the form is sent
     seed = int.from_bytes(hashlib.sha256(values.get("id", "").strip().encode()).digest()[:8], "big")
 
     def size(name: str) -> int:

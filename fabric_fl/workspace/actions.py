@@ -129,7 +129,6 @@ def retract(ledger: FLLedger, request_id: str) -> ActionResult[Motion]:
 
 
 def _motion_title(motion: Motion) -> str:
-    """Return a motion's kind and subject as a short title, such as "Suspend Org2MSP"."""
     return f"{motion.kind.capitalize()} " + (motion.subject if motion.kind == CANCEL else called(motion.subject))
 
 
@@ -194,7 +193,7 @@ def cancel(ledger: FLLedger, task: str) -> ActionResult[Cancellation]:
     """
     from fabric_fl.tasks.cancel import end_task
 
-    task = Question(ledger, task).current.id  # its initial counts, if the task has not been created yet
+    task = Question(ledger, task).current.id  # Until the main task exists, this is the task that counts the records.
     record = ledger.cancel_task(task)
     status = ledger.status(task)
     if status.cancelled and status.round.status == WAITING and end_task(ledger, task):
@@ -465,7 +464,7 @@ def set_budget(
 
     ledger, msp_id = connection.ledger, connection.msp_id
     set_privacy_budget(ledger, msp_id, purpose, epsilon, delta)
-    connection.spending.restore_ledger()  # the ledger may be older than the first budget
+    connection.spending.restore_ledger()  # A ledger restored from a backup may lack earlier spending.
     budget = ledger.budget(msp_id, purpose)
     return ActionResult(f"{budget.purpose}: {spent_of(budget)} of {budget.epsilon} spent. {meaning(budget)}.", budget)
 

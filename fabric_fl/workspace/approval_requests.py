@@ -288,6 +288,5 @@ def _joined_questions(ledger: FLLedger, me: str, question: str) -> list[str]:
 
 
 def _question_title(task: Task) -> str:
-    """Return the research question in a task's plan, in quotation marks; the task's name if it has no plan."""
     terms = terms_of(task.data)
     return name_of(task) if terms is None or terms.plan is None else f"“{terms.plan.question}”"

@@ -229,7 +229,6 @@ def _colluding_pair_clause(task: Task, member: str) -> str:
 
 
 def _quoted_question(task: Task) -> str:
-    """Return the research question in a task's plan, or else its name, in quotes and with a final question mark."""
     plan = DataSpec.from_text(task.data).plan if task.data else None
     title = name_of(task) if plan is None else plan.question
     return f"“{title}”" if title.endswith("?") else f"“{title}”?"
@@ -337,7 +336,7 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
 
 
 def _sentences_on_linked_data_sent(preview: DisclosurePreview | None) -> Iterator[str]:
-    """Yield sentences for an approver about what a party of a linked (vertical) analysis sends."""
+    """Yield sentences for an approver about what a party of a linked analysis sends."""
     if preview is not None:
         columns = listed([column.name for column in preview.schema.columns])
         yield f"The values of every record in {columns}, encrypted."
@@ -429,10 +428,8 @@ def _mapping_sentences(reading: ReadingOptions) -> Iterator[str]:
 
 
 def _capitalise_and_add_full_stop(text: str) -> str:
-    """Return a text as a sentence: with a capital first letter, and exactly one full stop at the end."""
     return capitalised(text).rstrip(".") + "."
 
 
 def _sha256_of_json(value: object) -> str:
-    """Return the SHA-256, in hex, of a value's JSON with sorted keys."""
     return hashlib.sha256(json.dumps(value, sort_keys=True, ensure_ascii=False).encode()).hexdigest()

@@ -2,10 +2,10 @@
 
 A decision is never overwritten.
 
-Each question has a folder in `desk/approvals`: `asked.json` is the latest request, and each decision is a separate
-file, which holds the page word for word. A page's digest goes on the ledger when the organisation joins. It is an HMAC
-with a secret that is stored only here, so others cannot test guesses of what was approved, unless the organisation
-shows page and secret to an auditor.
+Each task has a folder in `desk/approvals`. `asked.json` is the latest request, and each decision is a separate file
+with the exact text that the approver read. When the organisation joins the task, the request's digest goes on the
+ledger. The digest is an HMAC with a secret that is stored only here, so others cannot test guesses of what was
+approved. The organisation can prove it to an auditor by showing the text and the secret.
 """
 
 from __future__ import annotations
@@ -223,7 +223,7 @@ class Approvals:
         """
         requester, known = Actor.of(by), self.latest_request(task)
         involved = [*contributors, requester]
-        if known is not None and known.basis.table == basis.table:  # asking again does not remove anyone
+        if known is not None and known.basis.table == basis.table:  # Earlier preparers of this table still count.
             involved[:0] = known.hands or (Actor(known.by),)
         request = ApprovalRequest(task, statement, basis, requester.name, _utc_now_text(), secrets.token_hex(32))
         if known is not None and (known.statement, known.basis) == (statement, basis):
@@ -446,11 +446,9 @@ class Approvals:
 
     @property
     def _optional_proposal_file(self) -> Path:
-        """The file that holds an open proposal to make approvals optional."""
         return self._workspace.root / "approvals-optional.json"
 
     def _approvers_with_passkey(self) -> list[Actor]:
-        """Return the organisation's users who have the role of approver and have registered a passkey."""
         return [each.actor for each in self._users.colleagues() if each.can_approve]
 
     def require_request(self, task: str, digest: str | None = None) -> ApprovalRequest:
@@ -515,7 +513,6 @@ def set_approval_required(profile: Path, *, required: bool) -> None:
 
 
 def _utc_now_text() -> str:
-    """Return the current time in UTC as "YYYY-MM-DD HH:MM"."""
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d %H:%M")
 
 
@@ -553,5 +550,4 @@ def _approval_request_from_json(fields: dict[str, Any]) -> ApprovalRequest:
 
 
 def _decision_from_json(fields: dict[str, Any]) -> Decision:
-    """Rebuild an approver's stored `Decision`, with the request that it answers, from its JSON object."""
     return Decision(**fields | {"asked": _approval_request_from_json(fields["asked"])})

@@ -31,7 +31,6 @@ class ConfirmedMatch:
 
     @property
     def _file(self) -> Path:
-        """The path of the file in which the task's confirmed column mapping is saved."""
         return self._workspace.jobs / f"{self._name}.confirmed"
 
     def save(self, table: Path, schema: Schema, reading: ReadingOptions) -> None:
@@ -57,7 +56,7 @@ class ConfirmedMatch:
 
         `given` is returned unchanged if nothing was saved, or if this table's headers differ from the saved ones.
         """
-        with suppress(OSError, ValueError, KeyError, TypeError, FabricFLError):  # Reading the table names its faults.
+        with suppress(OSError, ValueError, KeyError, TypeError, FabricFLError):  # Later reads report table errors.
             fields = json.loads(self._file.read_text(encoding="utf-8"))
             other = _merge_reading_options(reading_of(fields["other"]), given)
             if _sorted_table_headers(table, other) == fields["headers"]:
@@ -70,7 +69,6 @@ class ConfirmedMatch:
 
 
 def _sorted_table_headers(table: Path, reading: ReadingOptions) -> list[str]:
-    """Return the column headers of a table file in alphabetical order."""
     return sorted(column.header for column in sample_columns(table, reading, 0))
 
 

@@ -138,7 +138,7 @@ def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Ite
 def _linked_preview(
     terms: DataSpec, crossing: LinkedLayout, table: OwnTable, file: Path, owner: str
 ) -> DisclosurePreview:
-    """Return the disclosure preview for one party of an analysis with vertically partitioned data.
+    """Return the disclosure preview for one party of a linked analysis.
 
     It has the party's part of the schema, its number of records, and the headers of the columns that are not read.
     """

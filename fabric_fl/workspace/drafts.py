@@ -1,6 +1,6 @@
 """Store the analyses that analysts are still drafting: their form entries, and the task files made from them.
 
-`drafts/ID/task.yaml` and the `schema.yaml` beside it are what `fabric-fl task create` takes, too.
+`drafts/ID/task.yaml` and the `schema.yaml` beside it can also be passed to `fabric-fl task create`.
 """
 
 from __future__ import annotations
@@ -133,5 +133,4 @@ class Drafts:
 
 
 def _draft_from_json(fields: dict[str, Any]) -> Draft:
-    """Rebuild a `Draft`, an analysis that an analyst is still preparing, from its stored JSON object."""
     return Draft(**fields | {"said": QuestionForm.from_json(fields["said"]), "asked": tuple(fields["asked"])})

@@ -53,6 +53,5 @@ class Workspace:
 
     @staticmethod
     def _ensure_private_folder(folder: Path) -> Path:
-        """Create a folder that only its owner can read, unless it exists, and return its path."""
         folder.mkdir(mode=0o700, exist_ok=True)
         return folder

@@ -83,7 +83,7 @@ def _start_subprocess(arguments: tuple[Any, ...]) -> BaseProcess:
     if portability.is_posix():
         server = multiprocessing.get_context("forkserver")
         server.set_forkserver_preload(_PRELOADED_MODULES)
-        # The server's socket is in the temporary folder, whose path may be too long for one, or which was emptied.
+        # The fork server needs a socket in the temporary folder. That fails if the path is too long or was deleted.
         with suppress(OSError):
             process = server.Process(target=_subprocess_main, args=arguments, daemon=True)
             process.start()
@@ -112,6 +112,5 @@ def _subprocess_main(
 
 
 def _table_too_large_error(why: str) -> TableError:
-    """Return the `TableError` (FL-DATA-SIZE) for a table that needed too much time or memory to read, as `why` says."""
     remedy = "Remove the columns and sheets that are not needed, and add it again."
     return TableError(f"this table could not be read: it {why}", code="FL-DATA-SIZE", remedy=remedy)

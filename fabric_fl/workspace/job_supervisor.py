@@ -214,7 +214,6 @@ class JobStore:
             self._save_desired_job(replace(now, processes=(*now.processes[-_KEPT_PIDS:], process)))
 
     def _save_desired_job(self, desired: DesiredJob) -> None:
-        """Write the request that a training job should run to its JSON file."""
         text = json.dumps(asdict(desired), ensure_ascii=False)
         write_atomically(self._job_file(desired.task), text, mode=PRIVATE, durable=True)
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 def own_schema(terms: DataSpec, msp_id: str) -> Schema:
     """Return the schema that one organisation's table must match for a task.
 
-    In a linked analysis (vertical federated learning), the schema has only the columns that this organisation holds.
+    In a linked analysis, where each party holds different columns, the schema has only this organisation's columns.
     """
     return terms.schema if terms.crossing is None else terms.crossing.schema_of(terms.schema, msp_id)
 

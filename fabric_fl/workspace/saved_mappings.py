@@ -86,7 +86,7 @@ class ChoiceStore:
             for header, said in reading.columns.items()
             for name in mapping_targets(said)
         }
-        replaced = {column_of(name) for name in new}  # a time is either a column or counted between dates
+        replaced = {column_of(name) for name in new}  # A time from dates replaces one from a column, and vice versa.
         old = {name: known for name, known in self.earlier_mappings.items() if column_of(name) not in replaced}
         _write_private_json(
             self._workspace.root / _MAPPINGS_FILE, {name: asdict(known) for name, known in (old | new).items()}
@@ -110,7 +110,6 @@ class ChoiceStore:
         )
 
     def _choice_file(self, task: str) -> Path:
-        """Return the path of the file with the table and parsing options that were chosen for a task."""
         return self._workspace.jobs / f"{re.sub('[^a-z0-9-]', '_', task)}.match"
 
 
@@ -124,5 +123,4 @@ def _words_for_column(given: Mapping[str, str | Sequence[str]], name: str) -> li
 
 
 def _write_private_json(file: Path, fields: object) -> None:
-    """Write a value to a JSON file atomically, so that only the file's owner can read it."""
     write_atomically(file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)

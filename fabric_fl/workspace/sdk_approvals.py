@@ -1,8 +1,8 @@
 """Check that an approver has approved a task before a Python program joins it through the SDK.
 
-With `"approval": "needed"`, programs have always decided for themselves, and released ones must keep running. So they
-take part without an approval, but not unnoticed: they warn, and approvers read it on their home page. With
-`"approval": "always"` they stop, as `participant run` does.
+With `"approval": "needed"` in participant.json, a program without an approval still takes part, so that released
+programs keep running. It warns, and approvers see a notice on their home page. With `"approval": "always"` it stops, as
+`participant run` does.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def approval_of(
     workspace = Workspace(profile)
     approvals, name = Approvals(workspace), name_of(task)
     approvals.require_no_refusal(name)
-    is_benefit = task.model.kind == BENEFIT  # The approval of the training has announced it.
+    is_benefit = task.model.kind == BENEFIT  # The training task's approval also covers this follow-up comparison.
     if approvals.consent(name, is_needed=True, is_covered=lambda each: is_benefit or each.asked.digest == given).allows:
         return given
     settings = ParticipantFile.load(workspace.profile / "participant.json")
@@ -82,5 +82,4 @@ def _run_inputs(settings: ParticipantFile, table: OwnTable | None) -> RunInputs:
 
 
 def _str_to_path(source: Any) -> Any:
-    """Convert a string to a `Path`, and return any other value unchanged."""
     return Path(source) if isinstance(source, str) else source

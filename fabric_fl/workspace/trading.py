@@ -96,10 +96,8 @@ def cancel_offer(ledger: FLLedger, seller: str, offer: str) -> ActionResult[Offe
 
 
 def _order_action_result(record: Order) -> ActionResult[Order]:
-    """Wrap an order of compute in an `ActionResult`, with a sentence about its status."""
     return ActionResult(order_sentence(record), record)
 
 
 def _offer_action_result(record: Offer) -> ActionResult[Offer]:
-    """Wrap an offer to sell tokens in an `ActionResult`, with a sentence about its status."""
     return ActionResult(offer_sentence(record), record)

@@ -338,7 +338,6 @@ class UserStore:
 
     @property
     def _people_file(self) -> Path:
-        """The path of people.json, which lists the invited colleagues."""
         return self._workspace.root / "people.json"
 
     @property
@@ -418,7 +417,6 @@ def _checked_roles(roles: Iterable[str]) -> tuple[str, ...]:
 
 
 def _colleague_from_json(entry: dict[str, Any]) -> Colleague:
-    """Rebuild a `Colleague`, a user account with its roles and passkeys, from its entry in people.json."""
     passkeys = tuple(Passkey(**key) for key in entry["passkeys"])
     lists = {name: tuple(entry.get(name, ())) for name in ("linked_by", "link_makers")}
     return Colleague(**entry | lists | {"roles": tuple(entry["roles"]), "passkeys": passkeys})

@@ -57,5 +57,4 @@ class ValidationStore:
         write_atomically(self._result_file(task), json.dumps(asdict(check), ensure_ascii=False), mode=PRIVATE)
 
     def _result_file(self, task: str) -> Path:
-        """Return the path of the JSON file with the validation result for a task."""
         return self._workspace.validations / f"{re.sub('[^a-z0-9-]', '_', task)}.json"

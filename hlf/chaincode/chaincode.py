@@ -13,7 +13,7 @@ from hlf.chaincode.transaction import Transaction
 
 logger = logging.getLogger(__name__)
 
-_SECRET_BYTES = 4  # shorter arguments are not redacted: they occur in any sentence
+_SECRET_BYTES = 4  # Shorter arguments are not redacted, because they would match ordinary text.
 
 
 class Chaincode(Protocol):
@@ -41,7 +41,7 @@ def execute(chaincode: Chaincode, transaction: Transaction, message: Message, fe
         if response.endorsable:
             event = stub.finish()
         serialized = _serialize_within_size_limit(response)
-    except BaseException as error:  # noqa: BLE001 - SystemExit in a rule must be answered too
+    except BaseException as error:  # noqa: BLE001 - the peer needs an answer even after SystemExit
         event = None
         client_inputs = (*stub.args, *stub.transient.values()) if stub is not None else ()
         serialized = _log_and_build_error_response(error, transaction, message, client_inputs).serialize()
@@ -49,7 +49,6 @@ def execute(chaincode: Chaincode, transaction: Transaction, message: Message, fe
 
 
 def _serialize_within_size_limit(response: Response) -> bytes:
-    """Serialise a chaincode response, raising `InvalidArgumentError` if it is too large for a message to the peer."""
     serialized = response.serialize()
     if len(serialized) > MAX_PAYLOAD_BYTES:
         raise InvalidArgumentError(f"an answer of {len(serialized)} bytes is larger than a message may be")

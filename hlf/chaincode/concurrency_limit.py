@@ -32,7 +32,7 @@ class Admission:
         if not self._in_flight:
             self._idle.set()
 
-    async def drain(self, timeout: float) -> bool:  # noqa: ASYNC109 - the caller wants to know, not to be cancelled
+    async def drain(self, timeout: float) -> bool:  # noqa: ASYNC109 - a timeout is a result here, not an error
         """Stop admitting transactions, and wait at most `timeout` seconds for the running ones to finish.
 
         Returns:

@@ -7,14 +7,14 @@
     ├── ConfigError            a setting is missing or contradicts another; one sentence for the operator
     ├── PeerError              the peer answered a request with ERROR
     ├── StreamClosedError      the peer's stream is gone, or the peer does not answer any more
-    ├── InvalidKeyError        a key or a composite attribute that Fabric could not keep apart from others
+    ├── InvalidKeyError        a malformed key, part of a composite key or bookmark
     ├── InvalidArgumentError   an argument that is not UTF-8, a value that Fabric would read as a deletion
     └── NotSupportedError      a part of Fabric's chaincode interface that this adapter leaves out
 
 Chaincode may catch any of them. What it does not catch ends its transaction: `RefusedError`, `InvalidKeyError` and
-`InvalidArgumentError` with status 400, the others with status 500. None of our own messages quotes a key, an
-argument or a value, save that a `PeerError` repeats to the client, and not to the log, what the peer said. The text
-of any exception that is not of this package goes to the chaincode's log, and never to the client.
+`InvalidArgumentError` with status 400, the others with status 500. The shim's messages never quote a key, an argument
+or a value. Only a `PeerError` may, as it repeats the peer's message, which goes to the client and not to the log. The
+text of any exception from outside this package goes to the chaincode's log, and never to the client.
 """
 
 

@@ -6,7 +6,7 @@ from fabric_protos.peer import chaincode_pb2
 from google.protobuf.message import DecodeError
 
 DEFAULT_BATCH_SIZE = 100  # records per batch, if a peer offers batches without a size
-QUERY_ONLY_DECORATION = "asks"  # set by devnet on a call whose read/write set is discarded
+QUERY_ONLY_DECORATION = "asks"  # The embedded ledger, devnet, marks calls whose read/write set it discards.
 
 
 @dataclass(frozen=True, slots=True)

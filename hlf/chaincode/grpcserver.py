@@ -1,8 +1,8 @@
 """An asyncio gRPC server that survives requests with a malformed method path.
 
-grpcio's asyncio server decodes the path of every call for which no method is registered, in its main loop: one path
-that is not UTF-8 ends the loop, and with it the port, for everybody and for good (seen in 1.85.1). Here such calls are
-answered before that. Methods must therefore be registered, as generated code does.
+In its main loop, grpcio's asyncio server decodes the path of every call to an unregistered method. One path that is not
+UTF-8 ends that loop, and the server never answers again (seen in 1.85.1). This server rejects such calls without
+decoding the path. So each real method must be registered, by generated code or by `add_methods`.
 """
 
 import asyncio
@@ -72,7 +72,6 @@ class _Server(cygrpc.AioServer):  # type: ignore[misc] # untyped
 
 
 async def _abort_call_as_unimplemented(call: Any, reason: str) -> None:
-    """End an incoming gRPC call with status UNIMPLEMENTED and this reason, ignoring a client that has already left."""
     context = cygrpc._ServicerContext(call, None, None, asyncio.get_running_loop())
-    with suppress(grpc.aio.AbortError, cygrpc.ExecuteBatchError):  # the answer is given, or nobody waits for it
+    with suppress(grpc.aio.AbortError, cygrpc.ExecuteBatchError):  # `abort` always raises, and the client may be gone.
         await context.abort(grpc.StatusCode.UNIMPLEMENTED, reason)

@@ -76,7 +76,7 @@ class Handler:
                 if not self._dispatch_message(message):
                     return
         except DecodeError:
-            logger.error("the peer sent bytes that are not a message: its stream ends")  # noqa: TRY400 - that is all of it
+            logger.error("the peer sent bytes that are not a message: its stream ends")  # noqa: TRY400 - no traceback needed
 
     async def _write_queued_messages(self, write: Callable[[Message], Awaitable[None]]) -> None:
         """Send each queued message to the peer, until None in the queue marks the end of the stream."""
@@ -127,7 +127,6 @@ class Handler:
         running.add_done_callback(lambda _: self._release_finished_transaction(key))
 
     def _execute_unless_closed(self, transaction: Transaction, message: Message, features: PeerFeatures) -> None:
-        """Execute a transaction's chaincode, unless the peer's stream ended while it waited for a thread."""
         if not transaction.is_over:
             execute(self._chaincode, transaction, message, features)
 
@@ -146,5 +145,4 @@ class Handler:
         self._outbox.put_nowait(message)
 
     def _queue_for_peer_threadsafe(self, message: Message) -> None:
-        """Queue a message for sending to the peer, from a thread other than the event loop's."""
         self._loop.call_soon_threadsafe(self._queue_for_peer, message)

@@ -22,7 +22,6 @@ _OPTIONAL = descriptor_pb2.FieldDescriptorProto.LABEL_OPTIONAL
 
 
 def _build_health_check_message_classes() -> tuple[type[Message], type[Message]]:
-    """Build the protobuf classes `HealthCheckRequest` and `HealthCheckResponse` at run time, and return both."""
     file = descriptor_pb2.FileDescriptorProto(
         name="grpc/health/v1/health.proto", package="grpc.health.v1", syntax="proto3"
     )
@@ -78,7 +77,6 @@ class Health:
         )
 
     def _serving_status_response(self) -> Message:
-        """Return a health check response: SERVING, or NOT_SERVING once `stop` has been called."""
         return HealthCheckResponse(status=NOT_SERVING if self._stopping.is_set() else SERVING)
 
     async def _handle_check_rpc(self, request: Message, context: grpc.aio.ServicerContext) -> Message:

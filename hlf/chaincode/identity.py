@@ -10,7 +10,7 @@ from google.protobuf.message import DecodeError
 
 from hlf.chaincode.errors import InvalidArgumentError
 
-ATTRIBUTES_OID = x509.ObjectIdentifier("1.2.3.4.5.6.7.8.1")  # where a Fabric CA puts them
+ATTRIBUTES_OID = x509.ObjectIdentifier("1.2.3.4.5.6.7.8.1")  # the extension with Fabric CA's attributes
 
 
 @dataclass(frozen=True)
@@ -76,7 +76,6 @@ class ClientIdentity:
 
 @lru_cache(maxsize=256)
 def _parse_pem_certificate(certificate_pem: bytes) -> x509.Certificate:
-    """Parse a client's X.509 certificate from PEM, with a cache, or raise `InvalidArgumentError` if it is malformed."""
     try:
         return x509.load_pem_x509_certificate(certificate_pem)
     except ValueError:
@@ -84,7 +83,6 @@ def _parse_pem_certificate(certificate_pem: bytes) -> x509.Certificate:
 
 
 def _parse_fabric_ca_attributes(value: bytes) -> dict[str, str]:
-    """Return the attributes in a certificate's Fabric CA extension by name, or raise `InvalidArgumentError`."""
     try:
         attributes = json.loads(value)["attrs"]
     except (ValueError, KeyError, TypeError):

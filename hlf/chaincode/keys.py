@@ -1,9 +1,9 @@
 r"""Validate simple keys, and build and split composite keys of the world state.
 
 A simple key is a non-empty string without U+0000. A composite key is an object type and attributes between
-U+0000 separators, as every Fabric shim writes it, so that keys of one kind lie together and a query by the
-first attributes is a range. An attribute that could hold a separator would let ``("t1", "1\0mallory")`` pass
-for ``("t1", "1", "mallory")``: it is refused, as is everything that the ledger could not store as UTF-8.
+U+0000 separators, as every Fabric shim writes it, so that a query by the first attributes is a range of keys. An
+attribute with a separator is rejected, because ``("t1", "1\0mallory")`` would give the same key as
+``("t1", "1", "mallory")``. So is text that UTF-8 cannot encode.
 """
 
 from collections.abc import Sequence
@@ -47,9 +47,6 @@ def create_composite_key(object_type: str, attributes: Sequence[str]) -> str:
 
 def split_composite_key(key: str) -> tuple[str, list[str]]:
     """Split a composite world state key into its object type and attributes.
-
-    Returns:
-        The object type and the attributes.
 
     Raises:
         InvalidKeyError: The key is not a well-formed composite key.

@@ -87,7 +87,7 @@ class Server:
 
     async def Connect(self, _requests: object, context: grpc.aio.ServicerContext) -> None:  # noqa: N802 - Fabric's name
         """Handle the `Connect` RPC: register the chaincode with the calling peer, and run the transactions it sends."""
-        if self._stopping:  # it came in as the port was being closed
+        if self._stopping:  # The peer connected while the port was being closed.
             return
         handler = Handler(self._chaincode, self._config, self._pool, self._admission)
         self._handlers.add(handler)
@@ -106,7 +106,7 @@ def serve(chaincode: Chaincode, config: ServerConfig) -> None:
         ConfigError: The server cannot listen on the configured address.
     """
     if not asyncio.run(_serve_until_signal(chaincode, config)):
-        # A rule's thread cannot be ended from outside, and the interpreter would wait for it for ever.
+        # A transaction's thread cannot be ended from outside, and the interpreter would wait for it for ever.
         logger.error("transactions were still running after %g s", config.drain_timeout)
         logging.shutdown()
         os._exit(1)
@@ -133,7 +133,7 @@ def _check_address(address: str) -> None:
     try:
         family, kind, *_, where = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM)[0]
         with socket.socket(family, kind) as probe:
-            # As gRPC does: connections that have just ended do not keep a port from a new process.
+            # As in gRPC, so that recently closed connections (TIME_WAIT) do not block the port.
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind(where)
     except OSError as error:

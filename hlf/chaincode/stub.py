@@ -29,8 +29,8 @@ class Stub(Unsupported):
         channel_id: The channel's name.
         tx_id: The transaction's id.
         args: The arguments as the client sent them, the function's name first.
-        asks: Whether the peer has marked this call as a query, whose read set is discarded. Only devnet does so. With
-            Fabric's peers, any call may become a transaction, whose read set must be the same at all endorsers.
+        asks: Whether the peer has marked this call as a query, whose read set is discarded. Only devnet, the embedded
+            ledger, does so. On Fabric, any call may become a transaction, whose read set all endorsers must agree on.
         is_init: Whether Fabric marks this as the first call of a definition with ``--init-required``.
     """
 
@@ -61,7 +61,6 @@ class Stub(Unsupported):
 
     @cached_property
     def _proposal(self) -> Proposal:
-        """The creator, timestamp and transient data, parsed from the transaction's signed proposal."""
         return Proposal.parse(self._signed_proposal)
 
     @property
@@ -228,11 +227,9 @@ class Stub(Unsupported):
         return self._event
 
     def _request_from_peer(self, message_type: int, request: Message) -> bytes:
-        """Send a protobuf request to the peer, and return the payload of its reply."""
         return self._transaction.request(message_type, request.SerializeToString())
 
     def _get_states_in_one_request(self, names: Sequence[str]) -> list[bytes | None]:
-        """Ask the peer for several keys in one request, and return their values, with None for a missing key."""
         payload = self._request_from_peer(
             ChaincodeMessage.GET_STATE_MULTIPLE, chaincode_shim_pb2.GetStateMultiple(keys=names)
         )
@@ -242,7 +239,6 @@ class Stub(Unsupported):
         return [value or None for value in values]
 
     def _query_key_range(self, start: str, end: str) -> Results[KV]:
-        """Ask the peer for the keys with start ≤ key < end, and return an iterator over them and their values."""
         request = chaincode_shim_pb2.GetStateByRange(startKey=start, endKey=end)
         return Results(
             self._transaction, self._request_from_peer(ChaincodeMessage.GET_STATE_BY_RANGE, request), KV.parse
@@ -258,7 +254,6 @@ class Stub(Unsupported):
 
 
 def _serialize_pagination_metadata(page_size: int, bookmark: str) -> bytes:
-    """Return a page size and bookmark as a serialised `QueryMetadata` message, rejecting a page size below 1."""
     if page_size < 1:
         raise InvalidArgumentError("a page holds at least one entry")
     return bytes(chaincode_shim_pb2.QueryMetadata(pageSize=page_size, bookmark=bookmark).SerializeToString())

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import serialization
 from hlf.chaincode.env import read_flag, read_setting
 from hlf.chaincode.errors import ConfigError
 
-# A name of fabric-samples and one of Fabric's documentation each; all take a path, and the text of a PEM file too.
+# The accepted names of each environment variable. Its value is the path of a PEM file, or the PEM text itself.
 KEY = ("CHAINCODE_TLS_KEY", "CHAINCODE_TLS_KEY_FILE", "CORE_CHAINCODE_TLS_KEY_FILE")
 CERT = ("CHAINCODE_TLS_CERT", "CHAINCODE_TLS_CERT_FILE", "CORE_CHAINCODE_TLS_CERT_FILE")
 CLIENT_CA = ("CHAINCODE_CLIENT_CA_CERT", "CHAINCODE_CLIENT_CA_CERT_FILE", "CORE_CHAINCODE_TLS_CLIENT_CACERT_FILE")
@@ -84,18 +84,17 @@ def _read_pem(value: str, name: str) -> bytes:
     try:
         content = Path(value).read_bytes()
     except (OSError, ValueError) as error:
-        # what is not a path may be the key itself, without its first line or in base64
-        shown = value if value.startswith("/") and len(value) < _LONGEST_PATH else "what"
+        # Show the value only if it looks like a path: it could be the private key, in base64 or without its first line.
+        shown = value if value.startswith("/") and len(value) < _LONGEST_PATH else "something"
         reason = error.strerror if isinstance(error, OSError) else "it is not a path"
         raise ConfigError(f"{name} names {shown}, which cannot be read: {reason}") from None
-    for mark, encoding in _MARKS:  # as Windows shells save text
+    for mark, encoding in _MARKS:  # Windows shells save text with a byte order mark.
         if content.startswith(mark):
             return content[len(mark) :].decode(encoding, errors="replace").encode()
     return content
 
 
 def _parse_pem_certificates(pem: bytes, name: str) -> list[x509.Certificate]:
-    """Parse all X.509 certificates in PEM bytes, or raise a `ConfigError` that names the setting `name`."""
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:

@@ -39,7 +39,7 @@ class Transaction:
         self._replies: queue.SimpleQueue[Message | None] = queue.SimpleQueue()
         self._asking = threading.Lock()  # a peer drops a second request of a transaction that awaits an answer
         self._awaited: _Answer | None = None
-        self._over = ""
+        self._over = ""  # why the transaction has ended; empty while it runs
 
     @property
     def is_over(self) -> bool:
@@ -99,7 +99,7 @@ class Transaction:
         try:
             answer.reply = self._replies.get(timeout=self._reply_timeout)
         except queue.Empty:
-            # What comes later would be taken for the answer to the next request.
+            # End the transaction, because a late reply would be mistaken for the reply to the next request.
             self._over = f"the peer did not answer {answer.name} within {self._reply_timeout:g} s"
 
     def complete(self, response: bytes, event: Message | None) -> None:
@@ -120,5 +120,4 @@ class Transaction:
         self._replies.put(None)
 
     def _build_chaincode_message(self, message_type: int, payload: bytes) -> Message:
-        """Return a `ChaincodeMessage` with this type and payload, and with this transaction's ID and channel."""
         return ChaincodeMessage(type=message_type, payload=payload, txid=self.tx_id, channel_id=self.channel_id)

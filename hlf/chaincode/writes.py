@@ -60,13 +60,11 @@ class WriteBuffer:
 
 
 def _serialize_write_batch(records: list[Message]) -> bytes:
-    """Return these writes and deletions as the serialised payload of a WRITE_BATCH_STATE request."""
     serialized: bytes = chaincode_shim_pb2.WriteBatchState(rec=records).SerializeToString()
     return serialized
 
 
 def _single_write_request(record: Message) -> tuple[int, bytes]:
-    """Return the message type and payload of the PUT_STATE or DEL_STATE request for one buffered write."""
     if record.type == WriteRecord.DEL_STATE:
         return ChaincodeMessage.DEL_STATE, chaincode_shim_pb2.DelState(key=record.key).SerializeToString()
     put = chaincode_shim_pb2.PutState(key=record.key, value=record.value)

@@ -188,7 +188,6 @@ def _parse_config_value(group: configtx_pb2.ConfigGroup, key: str, message_type:
 
 
 def _parse_fabric_msp_config(group: configtx_pb2.ConfigGroup) -> Any:
-    """Return the `FabricMSPConfig` message (MSP ID, CA certificates) of an organisation's configuration group."""
     return unmarshal(msp_config_pb2.FabricMSPConfig, _parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).config)
 
 

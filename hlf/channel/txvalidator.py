@@ -280,7 +280,6 @@ def _parse_and_check_headers(
 
 
 def _has_nonce_and_creator(header: common_pb2.SignatureHeader) -> bool:
-    """Return whether a signature header has both a nonce and the serialised identity of its signer."""
     return bool(header.nonce and header.creator)
 
 

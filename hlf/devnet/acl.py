@@ -49,7 +49,7 @@ LOCAL_RESOURCES = {
 _LOCAL_ROLES = {"Members": "member", "Admins": "admin"}
 
 
-class AccessDenied(Exception):  # noqa: N818 -- says what is the matter
+class AccessDenied(Exception):  # noqa: N818
     """The request's signer may not use the resource, or the signature is invalid."""
 
 

@@ -1,7 +1,7 @@
 """The peer's side of chaincode as a service (CCaaS): connect to a chaincode process and run invocations on it.
 
-Each organisation has its own stream to its own chaincode process, because a chaincode keys what it waits for by
-channel and transaction id: one transaction of two organisations on one stream would mix their answers up.
+Each organisation has its own stream to its own chaincode process, because a chaincode matches responses by channel and
+transaction ID. On a shared stream, two endorsements of one transaction would get each other's responses.
 """
 
 from __future__ import annotations
@@ -192,7 +192,7 @@ class ChaincodeStream:
             _log.warning("lost chaincode %s at %s: %s", self._name, self._server.address, error.details())
         except ChaincodeError as error:
             _log.warning("ending the stream of chaincode %s at %s: %s", self._name, self._server.address, error)
-        except Exception:  # noqa: BLE001 -- whatever it is, the transactions on this stream must hear of its end
+        except Exception:  # noqa: BLE001 -- any error must fail the stream's pending transactions
             _log.exception("ending the stream of chaincode %s at %s", self._name, self._server.address)
         finally:
             self.closed = True
@@ -372,4 +372,4 @@ class ChaincodeSupport:
 
 
 _INITIALIZED = "\x00\U0010ffffinitialized"
-"""The key in a chaincode's namespace that holds the version which was initialised (Fabric's)."""
+"""Fabric's key, in a chaincode's namespace, for the chaincode version that was initialised."""

@@ -48,6 +48,5 @@ def _member_for_profile(member: Addresses) -> Member:
 
 
 def _server_for_profile(name: str, organization: Organization, address: str) -> Server:
-    """Describe a devnet peer or orderer, with its address and TLS root, for a connection profile."""
-    # the certificate is good for loopback, and for this name anywhere
+    # The certificate includes the name "localhost", so clients verify that name whatever the address.
     return Server(name, address, organization.tls_ca.certificate_pem, server_name="localhost")

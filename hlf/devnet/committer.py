@@ -15,7 +15,7 @@ from hlf.channel.txvalidator import TxValidator
 from hlf.ledger.kvledger import CommittedBlock, KVLedger, TxStatus
 
 
-class LedgerClosed(RuntimeError):  # noqa: N818 -- says what is the matter
+class LedgerClosed(RuntimeError):  # noqa: N818
     """The ledger was closed while a caller waited for a block."""
 
 
@@ -108,7 +108,6 @@ class Committer:
                 waiter.set_exception(LedgerClosed("the ledger is closed"))
 
     def _raise_if_closed(self) -> None:
-        """Raise `LedgerClosed` if this committer has been closed."""
         if self._closed:
             raise LedgerClosed("the ledger is closed")
 

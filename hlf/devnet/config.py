@@ -233,7 +233,6 @@ def resolve_server(server: ChaincodeServer) -> ChaincodeServer:
 
 
 def _field_as_string(field: Field) -> str:
-    """Return a field of devnet's configuration as a string, or raise an error if it has another type."""
     return field.string("(?s).*", "a text")
 
 
@@ -305,6 +304,5 @@ def _chaincode_config_to_json(config: ChaincodeConfig) -> dict[str, Any]:
 
 
 def _require(condition: bool, reason: str) -> None:
-    """Raise `InvalidConfig` with this reason unless the condition holds."""
     if not condition:
         raise InvalidConfig(reason)

@@ -25,7 +25,7 @@ class Definitions:
     def __init__(self, ledger: KVLedger) -> None:
         self._ledger = ledger
         self._known: dict[tuple[str, int], ChaincodeDefinition] = {}
-        self._current: dict[str, ChaincodeDefinition | None] = {}  # at the height below
+        self._current: dict[str, ChaincodeDefinition | None] = {}  # as of `_height`
         self._height = 0
 
     def current(self, name: str) -> ChaincodeDefinition | None:

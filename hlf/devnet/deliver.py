@@ -168,7 +168,7 @@ class DeliverHandler:
             number: int = seek.stop.specified.number
             return number
         if kind == "oldest" or seek.start == seek.stop:
-            return start  # newest to newest is one block, however many come meanwhile
+            return start  # "newest" to "newest" is one block, even if more are committed meanwhile.
         return self._channel.height(self._msp_id) - 1 if kind == "newest" else 0
 
     def _check_client_identity(self, creator: bytes) -> None:
@@ -256,7 +256,6 @@ def _check_timestamp(request: UnpackedEnvelope) -> None:
 
 
 def _refuse_expired_certificate(identity: Identity) -> None:
-    """Refuse a request for blocks with status FORBIDDEN if the client's certificate has expired."""
     if identity.certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
         raise _Refused(common_pb2.FORBIDDEN, "deliver client identity expired")
 

@@ -25,7 +25,7 @@ _log = logging.getLogger(__name__)
 Response: TypeAlias = proposal_response_pb2.ProposalResponse
 
 
-class EndorserFailed(Exception):  # noqa: N818 -- says what is the matter
+class EndorserFailed(Exception):  # noqa: N818
     """A peer did not endorse a proposal, because it refused or failed, or because the chaincode returned an error.
 
     Attributes:
@@ -70,7 +70,7 @@ async def call_endorser(
     status, message = response.response.status, response.response.message
     if 200 <= status < 400:
         return response, simulation
-    if status == 500 and not response.payload:  # the peer's failure: a chaincode's has a payload
+    if status == 500 and not response.payload:  # The peer failed; a chaincode's error has a payload.
         raise EndorserFailed(grpc.StatusCode.ABORTED, message, retry=True)
     raise EndorserFailed(grpc.StatusCode.UNKNOWN, f"chaincode response {status}, {message}", retry=False)
 

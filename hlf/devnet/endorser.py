@@ -41,7 +41,7 @@ _log = logging.getLogger(__name__)
 _WITHOUT_SIMULATOR = ("qscc", "cscc")
 
 
-class ProposalRefused(Exception):  # noqa: N818 -- says what is the matter
+class ProposalRefused(Exception):  # noqa: N818
     """An endorser rejected a proposal before running its chaincode, for example because its signature is invalid.
 
     Attributes:
@@ -159,7 +159,7 @@ class Endorser:
         if channel_id == "" or response.status >= 400:
             return proposal_response_pb2.ProposalResponse(response=response)
         payload = simulation.payload
-        if not payload:  # an evaluation
+        if not payload:  # a query, which needs no endorsement
             return proposal_response_pb2.ProposalResponse(response=response)
         if self._faults.active:
             payload = self._faults.alter_endorsement(self.msp_id, payload)
@@ -231,7 +231,7 @@ class Endorser:
         """Refuse a proposal whose transaction ID is already on the ledger, or whose creator may not propose."""
         if self._ledger.tx_exists(proposal.tx_id):
             raise ProposalRefused(f"duplicate transaction found [{proposal.tx_id}]. Creator [{proposal.creator.hex()}]")
-        if not self._is_system(proposal.chaincode):  # those check for themselves
+        if not self._is_system(proposal.chaincode):  # System chaincodes check access themselves.
             try:
                 self._acl.check("peer/Propose", SignedData(signed.proposal_bytes, proposal.creator, signed.signature))
             except AccessDenied as error:
@@ -281,7 +281,7 @@ class Endorser:
                 f"and try again: {error}"
             ) from error
         params = TransactionParams(proposal.channel_id, proposal.tx_id, signed, simulator, info)
-        proposal.input.decorations.clear()  # as in Fabric: they are the peer's, not the client's
+        proposal.input.decorations.clear()  # As in Fabric, a client may not set decorations.
         if evaluate:
             proposal.input.decorations[QUERY_ONLY_DECORATION] = b""
         try:
@@ -331,7 +331,6 @@ def _creator_certificate_has_expired(creator: bytes) -> bool:
 
 
 def _failed_proposal_response(message: str) -> proposal_response_pb2.ProposalResponse:
-    """Return a `ProposalResponse` with status 500 and this error message."""
     return proposal_response_pb2.ProposalResponse(response=proposal_response_pb2.Response(status=500, message=message))
 
 

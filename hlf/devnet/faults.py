@@ -207,23 +207,19 @@ class Faults:
             self._streams[msp_id].discard(stream)
 
     def _attached_orderer(self) -> Orderer:
-        """Return the orderer on which faults act, which `attach` must have set."""
         assert self._orderer is not None
         return self._orderer
 
     def _attached_committer(self) -> Committer:
-        """Return the block committer on which faults act, which `attach` must have set."""
         assert self._committer is not None
         return self._committer
 
 
 def _raise_stream_cut_error() -> NoReturn:
-    """Raise the gRPC UNAVAILABLE error for a stream that fault injection has ended."""
     raise RpcError(grpc.StatusCode.UNAVAILABLE, "this stream was cut on request") from None
 
 
 def _raise_disk_full_error() -> NoReturn:
-    """Raise the error that SQLite gives when the disk is full, to simulate that failure."""
     raise sqlite3.OperationalError("database or disk is full")
 
 
@@ -272,7 +268,7 @@ class _Lag:
     """The state of a lagging peer: a ledger snapshot pinned at one height."""
 
     def __init__(self, ledger: KVLedger) -> None:
-        # Held for as long as the peer lags: SQLite keeps the state of then for it.
+        # While this snapshot is open, SQLite keeps the old state that the lagging peer serves.
         self._pinned = ledger.snapshot()
         self.height = self._pinned.height
         self.ended = asyncio.Event()

@@ -1,6 +1,6 @@
 """Devnet's implementation of Fabric's Gateway gRPC service, through which clients query and submit transactions.
 
-Codes, texts and details of failures are those of Fabric's ``internal/pkg/gateway``: its clients decide by them.
+Error codes, texts and details match Fabric's ``internal/pkg/gateway``, because clients depend on them.
 """
 
 from __future__ import annotations
@@ -160,7 +160,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
                 if not failed.retry:
                     raise RpcError(code, f"evaluate call to endorser returned error: {failed}", details) from failed
                 continue
-            if response.payload:  # signed because of a fault on request, which may have altered what it holds
+            if response.payload:  # Only with injected faults, which may have altered the result in the payload.
                 payload = unmarshal(proposal_response_pb2.ProposalResponsePayload, response.payload)
                 action = unmarshal(proposal_pb2.ChaincodeAction, payload.extension)
                 response.response.payload = action.response.payload

@@ -54,7 +54,7 @@ def genesis_block(
     """
     root = configtx_pb2.ConfigGroup(mod_policy=_ADMINS)
     _set_config_value(root, "HashingAlgorithm", configuration_pb2.HashingAlgorithm(name="SHA256"))
-    # Fabric's blocks hash their data flat; a peer refuses any other width of the tree.
+    # Fabric hashes a block's data in one piece, not as a Merkle tree, and a peer rejects any other width.
     _set_config_value(root, "BlockDataHashingStructure", configuration_pb2.BlockDataHashingStructure(width=2**32 - 1))
     _set_capability(root, "V3_0")
     _set_meta_policies(root, _META)
@@ -192,7 +192,6 @@ def _set_config_value(group: configtx_pb2.ConfigGroup, key: str, value: Message)
 
 
 def _set_capability(group: configtx_pb2.ConfigGroup, capability: str) -> None:
-    """Set the Fabric capability, such as `V2_5`, of a channel configuration group."""
     capabilities = {capability: configuration_pb2.Capability()}
     _set_config_value(group, "Capabilities", configuration_pb2.Capabilities(capabilities=capabilities))
 

@@ -54,7 +54,7 @@ class TransactionContext:
 
 
 Invoke = Callable[[TransactionContext, str, str, chaincode_pb2.ChaincodeInput], Awaitable[Message]]
-"""Runs another chaincode for a context: (caller, channel, name, input) → the callee's COMPLETED."""
+"""Runs another chaincode, given (caller's context, channel, name, input), and returns its COMPLETED message."""
 
 
 class Handler:
@@ -138,7 +138,7 @@ class Handler:
         if context is None or context.simulator is None:
             self._send_error_to_chaincode(message, "no ledger context")
         elif context.invocation is not None:
-            # Fabric drops it too: a second request of a transaction would get the first one's answer.
+            # Dropped, as in Fabric: the responses to two concurrent requests of one transaction would be confused.
             _log.error("[%s] another request is pending for this transaction: dropped", message.txid[:8])
         elif message.type == Message.INVOKE_CHAINCODE:
             context.invocation = asyncio.get_running_loop().create_task(self._invoke_chaincode(message, context))
@@ -168,11 +168,9 @@ class Handler:
             self._send_response_to_chaincode(message, answer.SerializeToString())
 
     def _send_response_to_chaincode(self, request: Message, payload: bytes) -> None:
-        """Answer a chaincode's request with a RESPONSE message that carries this payload."""
         self._send(Message(type=Message.RESPONSE, payload=payload, txid=request.txid, channel_id=request.channel_id))
 
     def _send_error_to_chaincode(self, request: Message, reason: str) -> None:
-        """Answer a chaincode's request with an ERROR message that names the request, the transaction and the reason."""
         text = f"{_type_name(request.type)} failed: transaction ID: {request.txid}: {reason}"
         self._send(Message(type=Message.ERROR, payload=text.encode(), txid=request.txid, channel_id=request.channel_id))
 
@@ -190,13 +188,11 @@ class Handler:
         return serialized
 
     def _put_state(self, payload: bytes, context: TransactionContext) -> bytes:
-        """Handle a chaincode's PUT_STATE request by recording the write in the transaction's simulator."""
         request = _parse_public_request(chaincode_shim_pb2.PutState, payload)
         _require_simulator(context).put_state(context.namespace, request.key, request.value)
         return b""
 
     def _del_state(self, payload: bytes, context: TransactionContext) -> bytes:
-        """Handle a chaincode's DEL_STATE request by recording the deletion in the transaction's simulator."""
         request = _parse_public_request(chaincode_shim_pb2.DelState, payload)
         _require_simulator(context).del_state(context.namespace, request.key)
         return b""
@@ -265,7 +261,6 @@ class Handler:
         return serialized
 
     def _query_state_next(self, payload: bytes, context: TransactionContext) -> bytes:
-        """Handle a chaincode's QUERY_STATE_NEXT request: return the next batch of an open query's results."""
         return self._next_batch(unmarshal(chaincode_shim_pb2.QueryStateNext, payload).id, context)
 
     def _query_state_close(self, payload: bytes, context: TransactionContext) -> bytes:
@@ -302,6 +297,5 @@ def _unsupported_request_handler(reason: str) -> Callable[[bytes, TransactionCon
 
 
 def _require_simulator(context: TransactionContext) -> TxSimulator:
-    """Return the simulator that records a running transaction's reads and writes, asserting that it has one."""
-    assert context.simulator is not None  # `Handler.handle` lets no other context through
+    assert context.simulator is not None  # `Handler.handle` rejects contexts without one.
     return context.simulator

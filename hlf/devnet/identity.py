@@ -151,7 +151,6 @@ class Organization:
         )
 
     def _identities_by_folder(self) -> dict[str, SigningIdentity]:
-        """Return the organisation's node, administrator and client identities, by the name of their folder."""
         return {part: getattr(self, part) for part in _MEMBERS}
 
 

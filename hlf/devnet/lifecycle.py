@@ -111,12 +111,10 @@ class LifecycleSCC:
             return error(f"{failed}: {refused}")
 
     def _install(self, argument: Any, _: TransactionParams) -> Any:
-        """Handle `InstallChaincode`: store a chaincode package on this peer, and return its label and ID."""
         package = self._deployment.store.save(argument.chaincode_install_package)
         return lifecycle_pb2.InstallChaincodeResult(label=package.label, package_id=package.package_id)
 
     def _query_installed(self, argument: Any, _: TransactionParams) -> Any:
-        """Handle `QueryInstalledChaincode`: return the label and ID of one installed chaincode package."""
         package = self._require_installed_package(argument.package_id)
         return lifecycle_pb2.QueryInstalledChaincodeResult(label=package.label, package_id=package.package_id)
 

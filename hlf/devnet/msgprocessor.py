@@ -23,7 +23,7 @@ NO_CONFIG_UPDATES = (
 )
 
 
-class Rejected(Exception):  # noqa: N818 -- what happened to the message
+class Rejected(Exception):  # noqa: N818
     """The orderer rejects a submitted transaction.
 
     Attributes:
@@ -74,7 +74,7 @@ class MessageProcessor:
     def _check_channel_and_type(self, channel_header: common_pb2.ChannelHeader) -> None:
         """Reject a broadcast message that is for another channel, or is a configuration or orderer transaction."""
         if channel_header.channel_id != self._config.channel_id:
-            # As Fabric 2.5 answers; 3.x says BAD_REQUEST with the same words.
+            # Fabric 2.5's status. Fabric 3 returns BAD_REQUEST with the same text.
             raise Rejected(common_pb2.NOT_FOUND, "channel does not exist")
         if channel_header.type == common_pb2.CONFIG:
             raise Rejected(common_pb2.BAD_REQUEST, "message is of type that cannot be processed directly")

@@ -66,7 +66,7 @@ _SHUTDOWN_GRACE_S = 0.5
 """Seconds that running calls get to finish when the devnet stops. Event streams would otherwise never end."""
 
 
-class PortTaken(OSError):  # noqa: N818 -- says what is the matter
+class PortTaken(OSError):  # noqa: N818
     """A port that the devnet needs is already in use."""
 
 
@@ -167,7 +167,7 @@ class Devnet:
             await self._start_control(config.control_port)
         for server in (orderer_server, *(each.server for each in nodes)):
             await server.start()
-            # Pushed last, so that no call arrives at what is being closed.
+            # Registered last, so that the servers stop before the components that they call.
             self._stack.push_async_callback(server.stop, _SHUTDOWN_GRACE_S)
         self.endpoints = tuple(
             Endpoint(
@@ -221,14 +221,13 @@ class Devnet:
                 orderer,
                 orderer_address=(host, self._ports[_ORDERER]),
                 anchor_peers=self._anchor_peers(nodes),
-                # Fabric's peers read this too, and refuse a timeout of nothing.
+                # Real Fabric peers may read this block, and they reject a timeout of zero.
                 batch=replace(self.config.batch, timeout=max(self.config.batch.timeout, 0.001)),
             )
             ledger.commit(genesis, [transaction_pb2.VALID])
         return ledger
 
     def _anchor_peers(self, nodes: list[_Node]) -> AnchorPeers:
-        """Return the host and port of each organisation's peer, by MSP ID."""
         return {each.config.msp_id: (each.config.host, self._ports[each.config.name]) for each in nodes}
 
     def _admit_new_organisations(self, ledger: KVLedger, nodes: list[_Node], orderer: Organization) -> None:
@@ -372,9 +371,8 @@ class Devnet:
 
 
 def _latest_channel_config(ledger: KVLedger) -> ChannelConfig:
-    """Return the channel's configuration, parsed from the ledger's newest configuration block."""
     block = ledger.last_config_block()
-    assert block is not None  # the genesis block at least
+    assert block is not None  # There is always a genesis block.
     return ChannelConfig.from_block(block)
 
 
@@ -390,7 +388,6 @@ def _check_free(interface: str, port: int, host: str, name: str) -> None:
 
 
 def _port_taken_error(port: int, host: str, name: str) -> PortTaken:
-    """Return the error for a port that is already in use when the server called `name` tries to listen on it."""
     return PortTaken(f"port {port} on {host}, which {name} should listen on, is taken")
 
 

@@ -1,6 +1,6 @@
 """The folder in which devnet keeps its state: keys, CA registries, chaincode packages, ports and the ledger.
 
-These are only useful together.
+Keep or delete it as a whole: the ledger is usable only with its keys.
 """
 
 from __future__ import annotations

@@ -99,7 +99,7 @@ class QSCC:
         """Return a response with the block whose number is given as decimal text, or an error response."""
         if _NUMBER.fullmatch(text) is None:
             return error(f'Failed to parse block number with error strconv.ParseUint: parsing "{text}": invalid syntax')
-        digits = text.lstrip("0")[:21] or "0"  # more digits than any block number has
+        digits = text.lstrip("0")[:21] or "0"  # 21 digits already exceed the largest block number.
         number, height = int(digits), self._ledger.height
         if number > _NEWEST:
             return error(

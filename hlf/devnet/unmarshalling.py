@@ -92,7 +92,7 @@ def _stream_stream(method: Any, parse: Parse) -> Any:
 
         responses = method(messages(), context)
         try:
-            if inspect.isawaitable(responses):  # a method that does nothing but refuse
+            if inspect.isawaitable(responses):  # a method that only aborts, and so is no generator
                 await responses
                 return
             async for response in responses:

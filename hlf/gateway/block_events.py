@@ -45,15 +45,12 @@ class _DeliverRequest(Signable):
         """Sign the request for blocks if necessary, send it to the peer, and return the gRPC response stream."""
 
     def _bytes_to_sign(self) -> bytes:
-        """Return the payload of this request for blocks, which is what its signature covers."""
         return bytes(self._envelope.payload)
 
     def _attached_signature(self) -> bytes:
-        """Return the signature of this request for blocks, or empty bytes if it has not been signed."""
         return bytes(self._envelope.signature)
 
     def _attach_signature(self, signature: bytes) -> None:
-        """Store the client's signature in this request for blocks."""
         self._envelope.signature = signature
 
 

@@ -53,15 +53,12 @@ class ChaincodeEventsRequest(Signable):
         return self._client.chaincode_events(self._request)
 
     def _bytes_to_sign(self) -> bytes:
-        """Return the serialised request for chaincode events, which is what its signature covers."""
         return bytes(self._request.request)
 
     def _attached_signature(self) -> bytes:
-        """Return the signature of this request for chaincode events, or empty bytes if it has not been signed."""
         return bytes(self._request.signature)
 
     def _attach_signature(self, signature: bytes) -> None:
-        """Store the client's signature in this request for chaincode events."""
         self._request.signature = signature
 
 

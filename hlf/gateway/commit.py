@@ -72,15 +72,12 @@ class Commit(Signable):
         return Status(self.transaction_id, response.result, response.block_number)
 
     def _bytes_to_sign(self) -> bytes:
-        """Return the serialised commit status request, which is what its signature covers."""
         return bytes(self._request.request)
 
     def _attached_signature(self) -> bytes:
-        """Return the signature of this commit status request, or empty bytes if it has not been signed."""
         return bytes(self._request.signature)
 
     def _attach_signature(self, signature: bytes) -> None:
-        """Store the client's signature in this commit status request."""
         self._request.signature = signature
 
     def __repr__(self) -> str:

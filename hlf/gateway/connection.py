@@ -34,7 +34,7 @@ _OPTIONS = (
     # gRPC's own back-off grows to minutes: a peer that restarts in 3 s would be missed for longer than it was away.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
-    # Channels with equal settings share connections otherwise, and with them the back-off of each other's failures.
+    # Otherwise, gRPC channels with equal settings would share connections, and so each other's back-off.
     ("grpc.use_local_subchannel_pool", 1),
 )
 # Timeouts of one connection attempt, which gRPC calls min_reconnect_backoff_ms. A link with a 400 ms round trip needs
@@ -183,7 +183,6 @@ def _read_pem_named_by_variable(environ: Mapping[str, str], name: str) -> bytes:
 
 
 def _env_flag_is_true(environ: Mapping[str, str], name: str) -> bool:
-    """Return whether the named environment variable is set to a value that means true, ignoring case."""
     return environ.get(name, "").lower() in _TRUE
 
 

@@ -63,15 +63,12 @@ class Proposal(Signable):
         return Transaction(self._client, self._signer, prepared)
 
     def _bytes_to_sign(self) -> bytes:
-        """Return the serialised proposal, which is what the client's signature covers."""
         return bytes(self._proposed.proposal.proposal_bytes)
 
     def _attached_signature(self) -> bytes:
-        """Return the client's signature of this proposal, or empty bytes if it has not been signed."""
         return bytes(self._proposed.proposal.signature)
 
     def _attach_signature(self, signature: bytes) -> None:
-        """Store the client's signature in this proposal."""
         self._proposed.proposal.signature = signature
 
     def __repr__(self) -> str:

@@ -158,7 +158,7 @@ class RetryingContract:
         except EvaluateError as error:
             if _NO_PEERS in error.message:
                 raise local_error from None
-            self._warn_once_of_unverified_reads()  # A refusal is an answer too.
+            self._warn_once_of_unverified_reads()  # A rejection by another organisation's peer is unverified too.
             raise
         self._warn_once_of_unverified_reads()
         return answer

@@ -31,7 +31,7 @@ class ChannelRoots:
     def __init__(self, profile: ConnectionProfile, channel: str) -> None:
         self._profile = profile
         self._channel = channel
-        self._configs: dict[str, ChannelConfig] = {}  # by organisation, what one of its peers answered
+        self._configs: dict[str, ChannelConfig] = {}  # by organisation: the configuration that its peer reported
         self._silent: GatewayError | None = None
 
     def require(self, identity: Identity) -> None:

@@ -83,6 +83,5 @@ class Signable(ABC):
         return self
 
     def _sign_if_unsigned(self) -> None:
-        """Sign the request with the client's signer, unless it already has a signature."""
         if not self._attached_signature():
             self._attach_signature(self._signer.sign_digest(self.get_digest()))

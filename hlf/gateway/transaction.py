@@ -53,15 +53,12 @@ class Transaction(Signable):
         return SubmittedTransaction(self._client, self._signer, status_request, self)
 
     def _bytes_to_sign(self) -> bytes:
-        """Return the payload of the transaction's envelope, which is what the client's signature covers."""
         return bytes(self._prepared.envelope.payload)
 
     def _attached_signature(self) -> bytes:
-        """Return the client's signature of this transaction, or empty bytes if it has not been signed."""
         return bytes(self._prepared.envelope.signature)
 
     def _attach_signature(self, signature: bytes) -> None:
-        """Store the client's signature in this transaction's envelope."""
         self._prepared.envelope.signature = signature
 
     def __repr__(self) -> str:

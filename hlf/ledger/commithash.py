@@ -46,7 +46,6 @@ def update_bytes(updates: UpdateBatch) -> bytes:
 
 
 def _protobuf_field_unless_empty(number: int, content: bytes) -> bytes:
-    """Encode bytes as a length-delimited protobuf field, or return no bytes if `content` is empty."""
     return field(number, content) if content else b""
 
 

@@ -1,7 +1,7 @@
 """The SQLite database that stores a ledger: one writer, and any number of concurrent snapshots.
 
-WAL gives each reader the state as of when it began while the writer goes on. An in-memory ledger is the same
-file in a directory of shared memory, because SQLite's own memory databases lock their readers out.
+In write-ahead log (WAL) mode, each reader keeps seeing the state at its start while the writer continues. An in-memory
+ledger is the same file in a directory of shared memory, because SQLite's own memory databases lock their readers out.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ CREATE TABLE private_state (namespace TEXT, collection TEXT, key BLOB, value BLO
 CREATE TABLE transient (tx_id TEXT PRIMARY KEY, height INTEGER NOT NULL, data BLOB NOT NULL) WITHOUT ROWID;
 """
 _PREFIX = "fabric-ledger-"
-_SHARED_MEMORY = Path("/dev/shm")  # noqa: S108 -- memory is the point; mkdtemp makes a private directory in it
+_SHARED_MEMORY = Path("/dev/shm")  # noqa: S108 -- mkdtemp creates a private directory in it
 _MIN_FREE_BYTES = 1 << 30
 """Free space required in /dev/shm. Docker gives a container only 64 MB there, which one task's ledger fills."""
 _IDLE_READERS = 16
@@ -42,11 +42,11 @@ _ABANDONED_AFTER_S = 60.0
 """Age at which an unlocked directory counts as abandoned, rather than as still being created."""
 
 
-class LedgerInUse(RuntimeError):  # noqa: N818 -- says what is the matter
+class LedgerInUse(RuntimeError):  # noqa: N818
     """Another process has this ledger open."""
 
 
-class LedgerCorrupt(RuntimeError):  # noqa: N818 -- says what is the matter
+class LedgerCorrupt(RuntimeError):  # noqa: N818
     """The stored ledger is damaged, or belongs to a different channel or schema version."""
 
 
@@ -172,7 +172,7 @@ class Database:
 
 def _lock_ledger_directory(directory: Path) -> IO[bytes]:
     """Lock a ledger's directory and return the open lock file, or raise `LedgerInUse` if it is already locked."""
-    # The kernel lets go of the lock however the process ends.
+    # The kernel releases the lock however the process ends.
     lock_file = (directory / "lock").open("wb")
     try:
         portability.lock(lock_file, wait=False)

@@ -293,7 +293,6 @@ class KVLedger:
             raise InvalidBlock(f"block {header.number}: {len(codes)} codes for {len(block.data.data)} transactions")
 
     def _write_index_state_and_history(self, batch: PreparedBatch) -> None:
-        """Write a validated block's effects to the transaction index, the world state and the key history."""
         self._blocks.index(batch.statuses)
         self._state.apply(batch.updates)
         self._history.add(batch.history)
@@ -316,7 +315,6 @@ class KVLedger:
 
 
 def _commit_hash_of(block: common_pb2.Block) -> bytes:
-    """Return the commit hash that is recorded in a block's metadata."""
     metadata = common_pb2.Metadata.FromString(block.metadata.metadata[COMMIT_HASH])
     value: bytes = metadata.value
     return value

@@ -71,7 +71,7 @@ def apply_writes(rwset: TxRWSet, height: Height, updates: UpdateBatch, state: St
             for metadata in collection.hashed.metadata_writes:
                 policies[collection.name, metadata.key_hash] = key_level_policy(metadata.entries)
         for (name, key), policy in policies.items():
-            if (name, key) not in written:  # keep the value under a new version; a missing key gets no policy
+            if (name, key) not in written:  # Only the policy changes: the value, if any, gets a new version.
                 latest = updates.get(part.namespace, name, key) or state.get(part.namespace, key, name)
                 if latest is None or latest.value is None:
                     continue
@@ -119,7 +119,7 @@ def _matches_merkle_summary(
 ) -> bool:
     """Return whether a key range's current keys and versions hash to the Merkle summary that a query recorded."""
     if expected.max_degree < 2:
-        return False  # no endorser writes this; there is no such tree
+        return False  # A Merkle tree needs a degree of at least 2.
     results = RangeQueryResults(expected.max_degree)
     for key, version in current:
         results.add(key.decode(), version)

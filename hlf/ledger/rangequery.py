@@ -16,7 +16,7 @@ from fabric_protos.ledger.rwset.kvrwset import kv_rwset_pb2
 from hlf.ledger.rwset import Height, new_read
 
 MAX_DEGREE = 50
-"""How many results, or hashes, stay as they are; one more and they are hashed together."""
+"""Maximum number of results, or of hashes on one level, that are kept without being combined into one hash."""
 
 
 class MerkleSummary:

@@ -124,7 +124,6 @@ class RWSetBuilder:
         self._namespaces: dict[str, _Namespace] = {}
 
     def _get_or_create_namespace(self, name: str) -> _Namespace:
-        """Return the reads and writes recorded for one chaincode's namespace, creating an empty entry if necessary."""
         return self._namespaces.setdefault(name, _Namespace())
 
     def add_read(self, namespace: str, key: str, version: Height | None) -> None:

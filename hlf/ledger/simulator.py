@@ -186,7 +186,6 @@ class TxSimulator:
         return entry
 
     def _raise_if_closed(self) -> None:
-        """Raise `SimulationError` if this transaction simulator has been closed."""
         if self._closed:
             raise SimulationError("this instance should not be used after calling Done()")
 

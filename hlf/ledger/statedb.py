@@ -215,7 +215,7 @@ class Snapshot:
     def __init__(self, database: Database) -> None:
         self._database = database
         self._connection: sqlite3.Connection | None = database.acquire_reader()
-        # A deferred transaction begins with its first read: this one.
+        # SQLite fixes the snapshot only at the transaction's first read, so read now.
         self._connection.execute("BEGIN")
         (last,) = self._connection.execute("SELECT max(number) FROM blocks").fetchone()
         self.height: int = 0 if last is None else last + 1

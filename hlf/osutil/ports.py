@@ -17,7 +17,7 @@ from pathlib import Path
 from hlf.errors import FabricError
 from hlf.osutil import portability
 
-# Below the range from which Linux takes the ports of outgoing connections: a network that restarts finds its own free.
+# Below Linux's ephemeral port range, so that no outgoing connection takes a port while its network restarts.
 _RANGE = range(15_000, 32_000)
 
 # Minimum lifetime of a reservation, long enough for the servers of a command that has exited to start listening.

@@ -13,7 +13,7 @@ import yaml
 
 from hlf.osutil.textfile import read_text
 
-_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # Python refuses to read some thousands of digits
+_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # bounded, because `int` rejects thousands of digits
 _NUMBER = re.compile(r"([+-]?(?:[0-9]{1,20}(?:\.[0-9]{0,20})?|\.[0-9]{1,20})(?:[eE][+-]?[0-9]{1,2})?)( ?%)?")
 
 
@@ -142,7 +142,7 @@ class Field:
         """Return a YAML value as an integer, rejecting other types, non-decimal notation and values out of range."""
         meaning = f"a whole number from {minimum} to {maximum}"
         value = self._require_scalar_text("int", meaning)
-        # YAML 1.1 also reads 0x10, 1_000 and 010 as integers: three ways to mean something else
+        # Reject 0x10, 1_000 and 010, which YAML 1.1 also reads as integers, because they are easily misread.
         if _INTEGER.fullmatch(value) is None or not minimum <= int(value) <= maximum:
             raise self.error(f"expected {meaning}, found {value}")
         return int(value)
@@ -189,7 +189,6 @@ class Field:
         return None if self.is_null else self.plain()
 
     def _field_for_node(self, node: yaml.Node, path: str) -> Field:
-        """Wrap a YAML node in a `Field` that has this field's source file and error class."""
         return Field(node, path, self._source, self._error_class)
 
     def _is_scalar_of_type(self, *kinds: str) -> bool:

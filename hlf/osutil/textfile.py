@@ -6,7 +6,7 @@ import codecs
 from collections.abc import Callable
 from pathlib import Path
 
-# Windows shells write the last two: `>` of PowerShell 5 gives UTF-16.
+# The last two are for UTF-16, which the `>` of Windows PowerShell 5 writes.
 _BYTE_ORDER_MARKS = ((codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"), (codecs.BOM_UTF16_BE, "utf-16-be"))
 
 

@@ -24,7 +24,7 @@ _PROBE_S = 3.0
 _RETRY_S = 10.0
 
 _routes: dict[tuple[str, str], tuple[Route, float]] = {}
-"""For each proxy and address, the route and until when it holds."""
+"""For each proxy and address, the cached route and its expiry time."""
 
 _log = logging.getLogger(__name__)
 
@@ -125,7 +125,7 @@ def _tunnel_status(proxy: str, address: str) -> int:
     """Return the HTTP status with which a proxy answers a request for a tunnel; 0 if it does not answer."""
     parts = urlsplit(proxy)
     if parts.scheme != "http":
-        return 200  # Other kinds are not tested.
+        return 200  # Only http:// proxies are probed; assume that others work.
     lines = [f"CONNECT {address} HTTP/1.1", f"Host: {address}"]
     if credentials := parts.netloc.rpartition("@")[0]:
         lines.append(f"Proxy-Authorization: Basic {base64.b64encode(unquote_to_bytes(credentials)).decode()}")

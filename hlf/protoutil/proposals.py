@@ -208,5 +208,5 @@ def _unpack_proposal_uncached(proposal_bytes: bytes) -> UnpackedProposal:
     )
 
 
-# A gateway and each endorser of its process unpack the same proposal, one after the other.
+# Cached, because in devnet the gateway and every endorser unpack the same proposal.
 _unpack_cached = lru_cache(_CACHE_SIZE)(_unpack_proposal_uncached)

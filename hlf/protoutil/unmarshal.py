@@ -9,7 +9,7 @@ from google.protobuf.message import DecodeError, Message
 _Message = TypeVar("_Message", bound=Message)
 
 
-class MalformedMessage(ValueError):  # noqa: N818 -- what it is, not that it is an error
+class MalformedMessage(ValueError):  # noqa: N818
     """A protobuf message cannot be parsed as the expected type, or lacks a required part."""
 
 

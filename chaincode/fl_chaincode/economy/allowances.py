@@ -108,5 +108,4 @@ def allowance(state: Reader, owner: str, spender: str) -> Allowed:
 
 
 def _read_allowance_or_zero(state: KeyReader, owner: str, spender: str) -> Allowance:
-    """Read how many of an owner's tokens a spender may spend; the amount is 0 if the owner has set no allowance."""
     return state.get(Allowance, owner, spender) or Allowance(owner, spender, 0)

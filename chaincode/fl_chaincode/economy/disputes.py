@@ -1,7 +1,8 @@
 """Market disputes: the consortium's majority vote on an order or offer whose buyer and seller disagree.
 
 Each vote is a separate record, so votes never conflict, and a member may vote for more than one outcome. The first
-outcome that has a majority and is carried out is final.
+outcome that has a majority and is carried out is final. `kind` is "order" or "offer", and `owner` is the organisation
+whose tokens are locked: an order's buyer or an offer's seller.
 """
 
 from fl_chaincode import access

@@ -1,6 +1,7 @@
 """Token locks: the tokens that an order or an offer holds in escrow until it ends.
 
 A lock is a separate record, written once and deleted once, so tokens cannot be released twice or forgotten.
+`inputs` are the IDs of unspent token entries, and `cause` is the ledger key of the order or offer.
 """
 
 from collections.abc import Sequence

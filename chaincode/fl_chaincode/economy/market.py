@@ -9,7 +9,7 @@ from fl_chaincode.state import Reader
 def volumes(state: Reader) -> Volumes:
     """Return the market's sales by currency and by provider's service, and the tokens that are now in escrow.
 
-    Sums are decimal text, because the same tokens can be traded any number of times.
+    Sums of sales are decimal text: tokens can be traded again and again, so the sums can exceed 2^53 - 1.
     """
     return {
         "offers": _settled_offer_totals_by_currency(state),
@@ -19,7 +19,6 @@ def volumes(state: Reader) -> Volumes:
 
 
 def _settled_offer_totals_by_currency(state: Reader) -> dict[str, TradedTokens]:
-    """Return, by currency, the totals of all settled token sales and their lowest and highest price per token."""
     traded: dict[str, list[Offer]] = {}
     for offer in state.scan(Offer):
         if offer.status == SETTLED:
@@ -37,7 +36,6 @@ def _settled_offer_totals_by_currency(state: Reader) -> dict[str, TradedTokens]:
 
 
 def _offer_with_lowest_unit_price(offers: list[Offer]) -> Offer:
-    """Return the offer with the lowest price per token; the first of them if several are equal."""
     cheapest = offers[0]
     for offer in offers[1:]:
         if offer.price * cheapest.amount < cheapest.price * offer.amount:  # prices per token, without dividing
@@ -46,7 +44,6 @@ def _offer_with_lowest_unit_price(offers: list[Offer]) -> Offer:
 
 
 def _offer_with_highest_unit_price(offers: list[Offer]) -> Offer:
-    """Return the offer with the highest price per token; the first of them if several are equal."""
     highest = offers[0]
     for offer in offers[1:]:
         if offer.price * highest.amount > highest.price * offer.amount:
@@ -60,7 +57,6 @@ def _unit_price(offer: Offer) -> UnitPrice:
 
 
 def _settled_order_totals_by_provider(state: Reader) -> dict[str, dict[str, SoldService]]:
-    """Return the totals of all settled compute orders, by provider and then service."""
     sold: dict[str, dict[str, list[Order]]] = {}
     for order in state.scan(Order):
         if order.status == SETTLED:

@@ -148,7 +148,6 @@ def read(state: Reader, seller: str, request_id: str) -> Offer:
 
 
 def _read_offer(state: KeyReader, seller: str, request_id: str) -> Offer:
-    """Read an offer to sell tokens from the ledger; raise `FLError` if there is none."""
     stored = state.get(Offer, seller, request_id)
     if stored is None:
         raise FLError("FL-OFFER-UNKNOWN", f"{seller} has made no offer {request_id}")
@@ -156,7 +155,6 @@ def _read_offer(state: KeyReader, seller: str, request_id: str) -> Offer:
 
 
 def _check_status(offer: Offer, needed: str) -> None:
-    """Reject a token offer that is not in the required status."""
     if offer.status != needed:
         raise FLError("FL-OFFER-STATUS", f"the offer {offer.request_id} of {offer.seller} is {offer.status}")
 

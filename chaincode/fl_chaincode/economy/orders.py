@@ -110,7 +110,6 @@ def read(state: Reader, buyer: str, request_id: str) -> Order:
 
 
 def _read_order(state: KeyReader, buyer: str, request_id: str) -> Order:
-    """Read an order for a compute job from the ledger; raise `FLError` if there is none."""
     stored = state.get(Order, buyer, request_id)
     if stored is None:
         raise FLError("FL-ORDER-UNKNOWN", f"{buyer} has placed no order {request_id}")
@@ -141,6 +140,5 @@ def _end_order(state: Writer, order: Order, outcome: str, ended_by: str) -> Orde
 
 
 def _check_placed(order: Order) -> None:
-    """Reject a compute order that has already been settled or refunded."""
     if order.status != PLACED:
         raise FLError("FL-ORDER-ENDED", f"the order {order.request_id} of {order.buyer} is {order.status}")

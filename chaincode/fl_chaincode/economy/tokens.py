@@ -124,7 +124,7 @@ def pay(state: Writer, owner: str, inputs: Sequence[str], to: str, amount: int, 
 def spend(state: Writer, owner: str, inputs: Sequence[str], amount: int, cause: str) -> Entry | None:
     """Delete unspent token entries that cover an amount; write and return the owner's change, or None if exact.
 
-    The caller of this function writes where the amount goes.
+    The calling code must write the record that receives the amount: an entry, an escrow or a lock.
     """
     entries = state.get_many(Entry, [(owner, entry_id) for entry_id in inputs])
     held = [entry for entry in entries if entry is not None]
@@ -143,7 +143,10 @@ def spend(state: Writer, owner: str, inputs: Sequence[str], amount: int, cause: 
 
 
 def entry(owner: str, amount: int, cause: str, part: str) -> Entry:
-    """Build an unspent token entry (UTXO). Its ID hashes `cause` (a key), `part` (such as "change") and owner."""
+    """Build an unspent token entry (UTXO), whose ID hashes `cause`, `part` and the owner.
+
+    `cause` is the key of the record that creates it. `part`, such as "change", separates that record's entries.
+    """
     return Entry(id=H("fl/entry/v1", cause, part, owner), owner=owner, amount=amount, cause=cause)
 
 
@@ -163,6 +166,5 @@ def total_supply(state: Reader) -> TotalSupply:
 
 
 def _read_total_supply(state: KeyReader) -> int:
-    """Return the number of tokens ever issued; 0 before any were."""
     stored = state.get(Supply)
     return stored.supply if stored else 0

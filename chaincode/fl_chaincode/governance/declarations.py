@@ -1,8 +1,8 @@
 """Data declarations: a participant's commitment to its training data for a purpose, valid up to a round number.
 
 A task that names a purpose accepts only trainers with a valid declaration for it, and each round records the
-declaration of every selected trainer. A revoked declaration is rejected from then on. Revoking writes nothing else: a
-model's query lists the revoked declarations that went into it or into its ancestors.
+declaration of every selected trainer. A revoked declaration is rejected from then on. Committed models do not change,
+but a query for a model lists the revoked declarations that it, or an earlier model of its task, was trained on.
 """
 
 from collections.abc import Mapping, Sequence
@@ -101,7 +101,6 @@ def check_round(
 
 
 def _check_covers_round(declaration: Declaration, round_number: int) -> None:
-    """Reject a data declaration that is revoked, or that expired before this round."""
     subject = f"declaration {declaration.number} of {declaration.participant} for {declaration.purpose}"
     if declaration.revoked:
         raise FLError("FL-DECLARATION-REVOKED", f"{subject} is revoked")
@@ -110,7 +109,6 @@ def _check_covers_round(declaration: Declaration, round_number: int) -> None:
 
 
 def _newest_declarations(state: KeyReader, purpose: str, participants: Sequence[str]) -> dict[str, Declaration]:
-    """Return each participant's newest data declaration for a purpose, omitting those that have none."""
     pointers = state.get_many(Declared, [(participant, purpose) for participant in participants])
     keys = [(pointer.participant, purpose, pointer.number) for pointer in pointers if pointer is not None]
     return {

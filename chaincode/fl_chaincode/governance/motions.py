@@ -1,11 +1,11 @@
 """Motions: the consortium's majority votes on its members, on participants, and on cancelling a stuck task.
 
-A motion's request_id ties each vote to exactly one decision, which is carried out once, by the vote that completes the
-majority. A vote counts while its organisation is in the consortium, and can be retracted until the motion is carried.
-An organisation that opposes a motion is not asked again, but only a majority in favour decides anything.
+Each motion has a request_id, and is *carried*, once, by the vote that completes the majority. A vote counts while its
+organisation is in the consortium, and can be retracted until the motion is carried. A vote against a motion only
+removes it from the voter's to-do list, and cannot block it.
 
-The channel's own policies decide its membership. A motion to admit or to dismiss collects what they require: the
-administrators' signatures on the channel's configuration update.
+``add`` and ``remove`` change the consortium. ``admit`` and ``dismiss`` also concern Fabric's channel, which the
+contract cannot change: they collect the administrators' signatures for the channel's configuration update.
 """
 
 from collections.abc import Mapping
@@ -32,7 +32,7 @@ from fl_chaincode.records import (
 from fl_chaincode.state import Reader, Writer
 from fl_chaincode.training import cancellation
 
-MIN_MEMBERS = 2  # members; a single one would decide everything
+MIN_MEMBERS = 2  # A single member would decide everything.
 _MAX_ATTACHMENT = 4096  # characters of an attachment, and of a signature with its certificate
 
 
@@ -45,7 +45,7 @@ class MotionOrder:
     `subject` is an organisation, or for ``cancel`` a task. A vote to admit an organisation to the channel, or to
     dismiss it, may have two more fields. ``"attachment"`` holds details such as the organisation's request to join, and
     must be the same in all votes. ``"signature"`` is the voter's administrator's signature on the channel configuration
-    update. A vote to admit a guest names its ``"operator"``; a guest gets no vote by its admission.
+    update. A guest has no peer, and gets no vote by its admission; ``"operator"`` names the member whose peer it uses.
     """
 
     request_id: str
@@ -128,7 +128,6 @@ def _without_vote(stored: Motion, organisation: str, against: tuple[str, ...] | 
 
 
 def _read_undecided_motion(state: Writer, request_id: str) -> Motion:
-    """Return a motion from the ledger; reject one that has already been carried."""
     stored = read(state, request_id)
     if stored.carried:
         raise FLError("FL-MOTION-VOID", f"the motion {request_id} has been carried")
@@ -136,14 +135,12 @@ def _read_undecided_motion(state: Writer, request_id: str) -> Motion:
 
 
 def _put_if_changed(state: Writer, stored: Motion, motion: Motion) -> Motion:
-    """Write a motion to the ledger only if it differs from the stored one, and return it."""
     if motion != stored:
         state.put(motion)
     return motion
 
 
 def _other_voters(voters: tuple[str, ...], organisation: str) -> tuple[str, ...]:
-    """Return the MSP IDs in `voters` other than `organisation`."""
     return tuple(voter for voter in voters if voter != organisation)
 
 
@@ -175,7 +172,6 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
 
 
 def _remove_consortium_member(state: Writer, members: Consortium, organisation: str) -> None:
-    """Remove an organisation from the consortium; raise `FLError` if fewer than `MIN_MEMBERS` would remain."""
     if len(members.organisations) <= MIN_MEMBERS:
         raise FLError("FL-CONSORTIUM-SMALL", f"a consortium has at least {MIN_MEMBERS} members")
     _set_members(state, members, _other_voters(members.organisations, organisation))

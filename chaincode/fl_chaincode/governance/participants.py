@@ -77,7 +77,7 @@ def register(state: Writer, caller: Caller, profile: Profile) -> Participant:
 
 
 def _add_admitted_member(state: Writer, organisation: str, request_id: str) -> None:
-    """Make an admitted organisation a member of the consortium, unless it is a guest."""
+    """Make an admitted organisation a member of the consortium, unless it is a guest on an operator's peer."""
     motion = state.get(Motion, request_id)
     if motion is None or not motion.carried or (motion.kind, motion.subject) != (ADMIT, organisation):
         raise FLError("FL-MOTION-VOID", f"no majority has admitted {organisation} by the motion {request_id}")
@@ -152,7 +152,6 @@ def reinstate_by_majority(state: Writer, organisation: str) -> None:
 
 
 def _read_unless_withdrawn(state: KeyReader, organisation: str) -> Participant:
-    """Return an organisation's participant record; raise `FLError` if it has withdrawn."""
     stored = read(state, organisation)
     if stored.status == WITHDRAWN:
         raise FLError("FL-PARTICIPANT-STATUS", f"{organisation} has withdrawn, which is final")
@@ -160,7 +159,6 @@ def _read_unless_withdrawn(state: KeyReader, organisation: str) -> Participant:
 
 
 def _put_if_changed(state: Writer, stored: Participant | None, participant: Participant) -> Participant:
-    """Write a participant record to the ledger only if it differs from the stored one, and return it."""
     if participant != stored:
         state.put(participant)
     return participant

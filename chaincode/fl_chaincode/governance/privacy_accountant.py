@@ -5,8 +5,8 @@ with standard deviation z. Each record is sampled with probability 1/m. The step
 one number for each order. Divergences add up over steps, so a budget stores their sum by order, in whole billionths.
 
 Whether a budget covers the sum is decided at one order, which follows from the budget and not from the spending. So the
-guarantee holds even if tasks are chosen after earlier results are known. The epsilon that is shown to users is that of
-the sum itself, and does not depend on the budget's epsilon. Early rounds add more to it than later ones.
+guarantee holds even if tasks are chosen after earlier results are known. Users are shown the smallest epsilon that the
+sum gives at any order (`spent_epsilon`), which does not depend on the budget's epsilon.
 
 Only correctly rounded `decimal` operations are used, so that every organisation gets the same integers. These must
 never change, because `audit verify` executes old transactions again.
@@ -17,7 +17,7 @@ References:
     Canonne, Kamath and Steinke 2020, The Discrete Gaussian for Differential Privacy (arXiv 2004.00010), proposition 12:
         from divergences to epsilon and delta.
     Feldman and Zrnic 2021, Individual Privacy Accounting via a Rényi Filter (arXiv 2008.11193): budgets whose spending
-        depends on what came out before.
+        depends on earlier results.
 """
 
 from collections.abc import Sequence
@@ -27,7 +27,7 @@ from functools import lru_cache
 from fl_chaincode.canonical import MAX_INTEGER
 
 ORDERS = (2, 3, 4, 5, 6, 8, 10, 12, 16, 20, 26, 34, 48, 72, 128, 256)
-UNIT = 10**9  # of a divergence, and of epsilon
+UNIT = 10**9  # Divergences and epsilon are counted in billionths.
 
 _EXACT = Context(prec=60, rounding=ROUND_HALF_EVEN, Emin=-(10**9), Emax=10**9)
 _ONE = Decimal(1)
@@ -57,7 +57,10 @@ def _renyi_divergence_at_order(order: int, noise: Decimal, batches: int, steps: 
     twice_variance = c.multiply(Decimal(2), c.multiply(noise, noise))
     if batches == 1:
         return _round_to_int(c.divide(Decimal(UNIT * steps * order), twice_variance), ROUND_CEILING)
-    total, binomial, without = Decimal(0), 1, (batches - 1) ** order  # ways to choose k of the order
+    # One step costs ln(A) / (order - 1), where A is a sum over k (Mironov, Talwar and Zhang 2019):
+    # C(order, k) * (batches - 1)^(order - k) * exp(k * (k - 1) / (2 * noise^2)) / batches^order.
+    # In term k of the sum, `binomial` is C(order, k), and `without` is (batches - 1)^(order - k).
+    total, binomial, without = Decimal(0), 1, (batches - 1) ** order
     for k in range(order + 1):
         term = c.multiply(Decimal(binomial * without), c.exp(c.divide(Decimal(k * (k - 1)), twice_variance)))
         total = c.add(total, term)
@@ -73,10 +76,12 @@ def limit(epsilon: str, delta: str) -> tuple[int, int]:
 
     Returns:
         The index in `ORDERS` of the one Rényi order at which the budget is checked, and the largest divergence allowed
-        at that order, in billionths.
+        at that order, in billionths. It is the order with the largest ratio of allowed divergence to order.
     """
     epsilon_units = _round_to_int(_EXACT.multiply(Decimal(UNIT), Decimal(epsilon)), ROUND_FLOOR)
     limits = [epsilon_units + offset for offset in _conversion_offsets(delta)]
+    # The divergence of Gaussian noise is proportional to the order, so the largest limit / order allows the most
+    # steps, at least without sampling. The loop compares these ratios without dividing.
     best = 0
     for index, order in enumerate(ORDERS):
         if limits[index] * ORDERS[best] > limits[best] * order:
@@ -129,5 +134,4 @@ def spent_epsilon(delta: str, spent: Sequence[int]) -> int:
 
 
 def _round_to_int(value: Decimal, rounding: str) -> int:
-    """Round a decimal to an integer with the given rounding mode of the module `decimal`, such as `ROUND_CEILING`."""
     return int(value.to_integral_value(rounding=rounding, context=_EXACT))

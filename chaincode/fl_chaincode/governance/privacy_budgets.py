@@ -1,8 +1,9 @@
 """Differential privacy budgets: each organisation's limit for a purpose, and the charges of tasks against it.
 
-An organisation sets its own budget. A task with noise charges it once for each model, in the transaction that first
-writes an update for that model. A trainer whose budget cannot cover the charge is not selected. A repeated round for
-the same model costs nothing, because the same noisy update is sent again.
+An organisation sets its own budget. A task with noise (DP-SGD) charges it once for each model number `j`, with the
+trainer's first update for that model. A trainer whose budget cannot cover the charge is not selected. A repeated round
+for the same model is free, because the trainer is trusted to send the same noisy update again. A trainer that needs new
+noise must call `pay_again`.
 
 A ledger that is restored from a backup loses the spending since that backup. So each organisation also records its
 spending outside the ledger, and reports it with privacy:Recall.
@@ -83,8 +84,8 @@ def spent_claim(what: str, text: str) -> SpentClaim:
 
 
 def _decode_divergences(what: str, value: Any) -> tuple[int, ...]:
-    """Decode a list of spent Rényi divergences, with one integer for each of the accountant's orders."""
     spent = tuple(args.elements(what, value, args.between(0, MAX_INTEGER)))
+    # A `Probe` is the stand-in with which fl:Describe derives the schema. It yields only one example item.
     if not isinstance(value, Probe) and len(spent) != len(privacy_accountant.ORDERS):
         raise args.invalid(what, f"a list of {len(privacy_accountant.ORDERS)} numbers")
     return spent
@@ -191,7 +192,6 @@ def _after_charge(task: Task, budget: Budget) -> Budget:
 
 
 def _read_privacy_budget(state: KeyReader, task: Task, participant: str) -> Budget:
-    """Read a participant's privacy budget for a task's purpose; raise `FLError` if it has set none."""
     stored = state.get(Budget, participant, task.purpose or "")
     if stored is None:
         raise _missing_budget_error(participant, task.purpose or "")
@@ -199,7 +199,6 @@ def _read_privacy_budget(state: KeyReader, task: Task, participant: str) -> Budg
 
 
 def _missing_budget_error(participant: str, purpose: str) -> FLError:
-    """Return the FL-PRIVACY-UNKNOWN error for a participant that has set no privacy budget for a purpose."""
     return FLError("FL-PRIVACY-UNKNOWN", f"{participant} has no privacy budget for {purpose}")
 
 

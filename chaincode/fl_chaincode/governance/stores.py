@@ -1,4 +1,8 @@
-"""Store addresses: each organisation publishes the URL from which the others read its blobs."""
+"""Store addresses: each organisation publishes the URL from which the others read its blobs.
+
+Blobs are the files of models and updates. A reader whose local settings still name one of a store's `former` addresses
+uses the published one instead.
+"""
 
 import re
 from dataclasses import dataclass
@@ -18,7 +22,7 @@ _url = args.matching(URL, "a URL without a password or a query, such as https://
 class AddressChange:
     """The argument of stores:Publish: ``{"url","replaces"?}``.
 
-    `replaces` is an address that the others know from their own files, not from the ledger.
+    `replaces` is an earlier address to add to `former`, such as one that was only in the others' local settings.
     """
 
     url: str
@@ -36,7 +40,7 @@ def publish(state: Writer, caller: Caller, change: AddressChange) -> StoreAddres
     stored = state.get(StoreAddress, caller.msp_id)
     earlier = (*stored.former, stored.url, change.replaces) if stored else (change.replaces,)
     former = tuple(url for url in dict.fromkeys(earlier) if url is not None and url != change.url)
-    # The oldest address stays, because the others' files are the most likely to name it.
+    # Keep at most MAX_FORMER: the newest ones, and the oldest, which local settings are the most likely to name.
     address = StoreAddress(caller.msp_id, change.url, former[:1] + former[1:][1 - MAX_FORMER :])
     if address != stored:
         state.put(address)

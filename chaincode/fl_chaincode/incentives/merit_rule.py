@@ -1,12 +1,13 @@
 """The scoring rule ``merit``: pay trainers by their cumulative scores for helpfulness and novelty (docs/pay.md).
 
-Each update gets two scores from every other validator: how much it helped the model, and how much of that was new.
-Each kind is summed over the task in an `Account`, which is compared with a typical member's. The more the validators
-disagree, the closer the result stays to average. Everything is an integer; 1,000,000 is average.
+A *scorer* is a validator that has revealed its scores (its `Opening`). It gives each *unit*, an update or a masking
+group, two scores: how much it `helped` the model, and how much of that was `new`. No scorer counts for its own unit.
+Each kind is summed over the task in an `Account`, and divided by the sum of the *typical* (median) scores. The more the
+scorers disagree, the larger the *doubt*, which pulls that ratio towards 1. The two ratios give the contribution
+(`grade`), by which trainers are paid: an integer, where 1,000,000 is average.
 
-"Middle" always means the upper median. No minority of scorers can push it below the lowest honest score, or lift it
-above the highest. The constants were chosen in the simulation of `bench/pay` and are part of the rule: a ledger's old
-settlements are executed again, so other constants need another rule.
+All medians are upper medians, which a minority of scorers cannot move outside the range of the honest scores. The
+constants come from the simulation in `bench/pay`. Audits recompute old settlements, so new constants need a new rule.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,20 +20,20 @@ from fl_chaincode.records import Account, Merit, Opening
 CAUTION = 3
 """The doubt about how much an update helped is this many times the typical disagreement.
 
-An update's own disagreement does not count here: one friend with wild scores could lift any update to average with it.
+The disagreement about the update itself is not used, or one ally's extreme scores could lift a bad update to average.
 """
 
 NEW_WEIGHT = 2
-"""An organisation keeps its full result for helping if at least half as much of its work was new as is typical."""
+"""A contribution is the ratio for helpfulness, but at most this many times the ratio for novelty."""
 
 DISAGREEMENT_DIVISOR = 4
-"""This part of the typical disagreement limits the neutral points, which would else grow without end as gains stop."""
+"""A quarter of the disagreement is in the divisor of `neutral_points`, to slow their growth once models converge."""
 
 RECORDS_METRIC = "num_examples"
 """The metric in which a scorer says how many held-out records it has."""
 
 SMALL_DIVISOR = 4
-"""A scorer with less than this part of the middle scorer's held-out records differs by chance, and causes no doubt."""
+"""A scorer is *small*, and its scores noisy, if it has less than a quarter of the median number of held-out records."""
 
 
 @dataclass(frozen=True)
@@ -85,6 +86,7 @@ def assess(units: Units, openings: Mapping[str, Opening], before: Mapping[str, M
         openings: the revealed scores, by validator. Each must score all of `units` for helpfulness and for novelty.
         before: the cumulative scores before this round, with the same keys as `units`.
     """
+    # Scorers with few held-out records count in the medians, but usually not in the disagreement (see `_spread`).
     small = _small_scorers(openings)
     helped = _tally(units, {scorer: opening.scores for scorer, opening in openings.items()}, small)
     new = _tally(units, {scorer: opening.new or {} for scorer, opening in openings.items()}, small)
@@ -116,11 +118,8 @@ def ratio(account: Account) -> int:
 
 
 def unscaled_contribution(merit: Merit) -> int:
-    """Return an organisation's contribution, before all contributions are scaled to a mean of `AVERAGE`.
-
-    It is the organisation's cumulative helpfulness score relative to a typical member's, but at most `NEW_WEIGHT` times
-    the same ratio for its novelty score.
-    """
+    """Return an organisation's contribution, before all contributions are scaled to a mean of `AVERAGE`."""
+    # The limit by novelty keeps a trainer from earning with copies of earlier updates, which help but add nothing.
     return min(ratio(merit.helped), NEW_WEIGHT * ratio(merit.new))
 
 
@@ -166,7 +165,7 @@ def _tally(units: Units, scores_by_scorer: ScoresByScorer, small: frozenset[str]
         return {}
     typical = _upper_median(score for score, _ in medians.values())
     typical_spread = _upper_median(spread for _, spread in medians.values())
-    # Once a model overfits, every update does a little harm. That is nobody's fault, and sending zeros is no merit.
+    # Once a model overfits, all updates do some harm. Only harm beyond the typical counts; less harm earns nothing.
     return {
         unit: Tally(score, max(score, min(0, score - typical)), spread, typical, typical_spread)
         for unit, (score, spread) in medians.items()
@@ -174,7 +173,6 @@ def _tally(units: Units, scores_by_scorer: ScoresByScorer, small: frozenset[str]
 
 
 def _add_round(before: Merit, helped: Tally, new: Tally) -> Merit:
-    """Return an organisation's cumulative scores with one round's scores for helpfulness and novelty added."""
     return replace(
         before,
         helped=_add_to_account(before.helped, helped, CAUTION * helped.typical_disagreement),
@@ -211,5 +209,5 @@ def _spread(scores: Mapping[str, int], small: frozenset[str]) -> int:
     if len(ordered) < 2:
         ordered = sorted(scores.values())
     outer = (len(ordered) - 1) // 4
-    factor = 4 if len(scores) == 2 else 2 if len(ordered) == 2 else 1  # two scores often agree by chance
+    factor = 4 if len(scores) == 2 else 2 if len(ordered) == 2 else 1
     return factor * (ordered[-1 - outer] - ordered[outer])

@@ -1,7 +1,7 @@
 """Reveal and list the validators' scores of updates.
 
-A validator commits to a hash of its scores in its attestation, and reveals them only after the round is committed, so
-that no validator can copy another's.
+A validator's attestation of a round holds only a hash of its scores. It reveals (*opens*) them after the round is
+committed, so that no validator can copy another's. A round's *settlement* then turns the scores into payments.
 """
 
 from collections import Counter
@@ -49,7 +49,6 @@ def numbered_opening(what: str, value: Any) -> tuple[int, OpeningClaim]:
 
 
 def _decode_score_opening(fields: Fields) -> OpeningClaim:
-    """Decode the nonce, scores and metrics that a validator reveals, from the fields of a JSON object."""
     return OpeningClaim(
         nonce=fields.take("nonce", args.digest),
         scores=fields.mapping("scores", args.msp_id, _INTEGER),

@@ -1,7 +1,9 @@
 """Settle committed rounds: turn the validators' revealed scores into payments from the task's escrow.
 
-By the rule ``leave-one-out`` the medians of a round's scores divide its share. By ``merit`` and ``standing`` they add
-up over the task (merit_rule.py, standing_rule.py), and rounds are settled in their order.
+An *opening* holds one validator's revealed scores and metrics. A round's *share* is its part of the reward budget. The
+rule ``leave-one-out`` divides the share by the round's median scores. Under ``merit`` and ``standing``, scores add up
+over the task (merit_rule.py, standing_rule.py) to each trainer's contribution (`grade`), which divides the share, so
+rounds are settled in order. `Head.unsettled` lists the unpaid rounds, and `Task.sponsor` is the creator.
 """
 
 from collections.abc import Mapping, Sequence
@@ -39,7 +41,7 @@ class Evidence:
     """The attestations and revealed scores from which a committed round is settled."""
 
     model: Model
-    openings: Mapping[str, Opening]  # of the validators that agree with the model
+    openings: Mapping[str, Opening]  # by validator; only of those that attested the committed result
     unopened: tuple[str, ...]  # agreeing validators whose committed scores are not revealed yet
     all_attested: bool  # whether all validators have attested
 
@@ -118,7 +120,7 @@ def compute_settlement(
         evidence: the scores that its validators have revealed.
         totals: the task's cumulative scores, which this call updates. Without them, all start at 0.
     """
-    votes = evidence.openings
+    votes = evidence.openings  # These are revealed scores and metrics, not `Vote` records.
     names = sorted(frozenset(name for vote in votes.values() for name in vote.metrics))
     share = rewards.round_share(task.budget, round_.j, task.rounds)
     settlement = Settlement(
@@ -168,7 +170,7 @@ def _by_contribution(
     checking = checking_share(task, settlement.share)
     earned = member_grades(units, settlement.grades or {}, evidence.model.included)
     payments = rewards.payments(settlement.share - checking, earned, task.scoring.cap_percent)
-    for checker in evidence.model.attested_by:  # an organisation that attests later could have copied
+    for checker in evidence.model.attested_by:  # An attestation after the commit could be a copy, so it earns nothing.
         if checker in openings:
             payments[checker] = payments.get(checker, 0) + checking // len(round_.validators)
     return replace(settlement, payments={payee: payments[payee] for payee in sorted(payments) if payments[payee]})
@@ -177,10 +179,6 @@ def _by_contribution(
 def _by_merit_rule(
     units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
-    """Return `settlement` with the scores and contributions that the scoring rule ``merit`` gives.
-
-    The round's scores are also added to the organisations' cumulative scores in `totals`.
-    """
     assessment = merit_rule.assess(units, openings, totals.of(Merit, tuple(units)))
     totals.update(assessment.merits)
     return replace(settlement, scores=assessment.scores, grades=assessment.grades)
@@ -189,10 +187,6 @@ def _by_merit_rule(
 def _by_standing_rule(
     units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
-    """Return `settlement` with the scores, gain and contributions that the scoring rule ``standing`` gives.
-
-    The round's scores are also added to the organisations' cumulative scores in `totals`.
-    """
     scores = {scorer: opening.scores for scorer, opening in openings.items()}
     assessment = assess(units, scores, totals.of(Standing, tuple(units)))
     totals.update(assessment.standings)

@@ -1,10 +1,10 @@
 """The rule ``standing``: each round's payments follow an organisation's cumulative scores over the whole task.
 
-A single round's scores are mostly noise once the model has nearly converged. So they add up, and count in proportion to
-how far the scorers agree. Everything is an integer; 1,000,000 is an average contribution (grade).
+A single round's scores are mostly noise once the model has nearly converged. So an organisation's `Standing` record
+accumulates its scores (`credit`), the average scores of the same rounds (`mean`), and the validators' disagreement
+(`doubt`). Its contribution (`grade`) is credit / mean, pulled towards average by doubt; 1,000,000 is average.
 
-The upper median of the other organisations' scores is used, so no minority of scorers can push an outsider below the
-lowest honest score, or lift an ally above the highest honest one.
+A score is the upper median of the other organisations' scores, which a minority cannot move outside the honest range.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,16 +18,16 @@ from fl_chaincode.records import Merit, Standing
 from fl_chaincode.state import KeyReader
 
 AVERAGE = 10**6
-MAX_SCORE = 10**12  # a larger one counts as this; else one liar could make a settlement that no record can hold
+MAX_SCORE = 10**12  # Scores are clamped to this, so that no validator can make a settlement overflow.
 MIN_SCORERS = 2  # the fewest scorers of an update besides its sender, so that no single one decides
 
 ScoreRecord = TypeVar("ScoreRecord", Standing, Merit)
 
 Units = Mapping[str, tuple[str, ...]]
-"""What is scored, each with the organisations whose work it is."""
+"""The scored units, which are single updates or masking groups, each with the organisations whose work it is."""
 
 ScoresByScorer = Mapping[str, Mapping[str, int]]
-"""The scores that each scorer gave, by what it scored."""
+"""The scores that each validator gave, by validator and then by unit."""
 
 
 @dataclass(frozen=True)
@@ -113,12 +113,12 @@ def _add_to_standing(before: Standing, scores: Sequence[int], gain: int, average
     if len(scores) < MIN_SCORERS:
         return 0, before
     median = scores[half]
-    disagreement = scores[len(scores) - half] - scores[half - 1]  # how far the middle scores differ
+    disagreement = scores[len(scores) - half] - scores[half - 1]  # the middle two, or the median's two neighbours
     credit, mean = before.credit, before.mean
     if gain > 0:
         median = clamp(median, gain)
         credit, mean = credit + median, mean + average
-    else:  # there was nothing to earn: only doubt grows
+    else:  # The model did not improve, so the score counts as noise: it adds only to the doubt.
         disagreement += abs(median)
         median = 0
     return median, Standing(
@@ -136,7 +136,7 @@ def grade(standing: Standing) -> int:
     The result is between 0 and twice `AVERAGE`. It is `AVERAGE` for an organisation that was never scored, and stays
     closer to that the more the validators disagree.
     """
-    neutral = 2 * standing.doubt  # as many points for everybody, so that doubtful scores move little
+    neutral = 2 * standing.doubt  # Added to both sides of the ratio, which it pulls towards 1.
     if neutral + standing.mean == 0:
         return AVERAGE
     earned = AVERAGE * (neutral + standing.credit) // (neutral + standing.mean)

@@ -1,4 +1,9 @@
-"""Abort a round (rounds:Abort), so that the next round computes the same model from the same base."""
+"""Abort a round (rounds:Abort), so that the next round tries again to compute the same model.
+
+A trainer *misses* a round if its update never arrives or cannot be fetched, and is *refused* if its update is invalid.
+Both kinds come last when the next round selects its trainers. `Round.q` is the validators' quorum, `Round.attempt`
+numbers their tries to agree on a result, and `Round.set` lists the trainers that had submitted when the round closed.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -29,7 +34,7 @@ def abort(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
     if len(votes) >= round_.q and round_.status != WAITING:
         return rerun(state, round_, missed(state, round_), blamed_by_quorum(round_, votes))
     if lookup.submitters(state, stored) or not _is_task_ending(state, round_):
-        lookup.started_round(state, task_id, number)
+        lookup.started_round(state, task_id, number)  # It raises the clearer error if the task has not started.
         raise FLError("FL-ROUND-VOTES", f"{len(votes)} of {round_.q} votes to abort attempt {round_.attempt}")
     return rerun(state, round_, ())
 
@@ -46,17 +51,18 @@ def awaited(state: Reader, task_id: str, number: int) -> list[str]:
         return []
     task = lookup.task(state, task_id)
     absent = missed(state, stored)
+    # Simulate the abort, without writing anything, to see which round would follow.
     ended = replace(stored, status=ABORTED, missed=absent)
     next_record = next_round.next_round_or_head(state, task, head, ended, selection.move_to_end(stored.moved, absent))
     if not isinstance(next_record, Round) or _participants_key(next_record) != _participants_key(stored):
         return []
-    if len(stored.selected) < stored.min_updates:  # nobody trains until somebody else can be selected, too
+    if len(stored.selected) < stored.min_updates:  # The round needs trainers that it could not select.
         return [trainer for trainer in task.trainers if trainer not in stored.selected]
     return sorted(absent)
 
 
 def _participants_key(round_: Round) -> tuple[int, frozenset[str], dict[str, int]]:
-    """Return what shows whether a repeated round differs: its count of validator changes, trainers and declarations."""
+    """Return what a repeated round can change: the validators (numbered by `term`), trainers and data declarations."""
     return round_.term, frozenset(round_.selected), dict(round_.declarations)
 
 
@@ -82,7 +88,7 @@ def blamed_by_quorum(round_: Round, votes: Sequence[Vote]) -> dict[str, str]:
     A round with too few valid updates cannot be attested, so only the votes can say which updates were invalid.
     """
     accusations = [(participant, code) for vote in votes for participant, code in vote.refused.items()]
-    revealed_by = round_.set or ()
+    revealed_by = round_.set or ()  # Only a trainer that has submitted can be blamed.
     return {
         participant: code
         for participant, code in sorted(frozenset(accusations))
@@ -107,6 +113,7 @@ def missed(state: KeyReader, round_: Round) -> tuple[str, ...]:
         submitted = lookup.submitters(state, round_)
         return tuple(participant for participant in round_.selected if participant not in submitted)
     digests = revealed_digests(state, round_)
+    # `included` is set here only if a second attempt has limited the round to the updates that a quorum could fetch.
     arrived = tuple(digests) if round_.included is None else round_.included
     attestations = current_attestations(round_, lookup.attestations(state, round_))
     if len(attestations) >= round_.q:

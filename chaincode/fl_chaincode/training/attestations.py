@@ -1,7 +1,10 @@
 """Attestations: each validator's signed result of recomputing a round.
 
-An attestation is corrected by its version, so a delayed repetition cannot bring an old one back. After the commit only
-an organisation's first one of the committed attempt is taken, as evidence of agreement or dissent.
+An attestation names the new model, the updates that went into it (`included`), the rejected ones (`refused`) and the
+downloaded ones (`fetched`). It is for one `attempt`; another follows if validators fetched different updates.
+
+A correction must have the next `version`, so a delayed call cannot restore an older attestation. After the commit, a
+validator that has not attested the committed attempt may do so once, as evidence that it agrees or dissents.
 """
 
 from dataclasses import dataclass
@@ -30,8 +33,8 @@ class AttestationClaim:
     fields.
     """
 
-    fields: dict[str, Any]  # of the record, beside its key
-    openings: tuple[tuple[int, scores.OpeningClaim], ...]  # of earlier rounds
+    fields: dict[str, Any]  # the fields of the `Attestation` record, except those in its key
+    openings: tuple[tuple[int, scores.OpeningClaim], ...]  # each earlier round's number, with its scores
 
 
 def attestation_claim(what: str, text: str) -> AttestationClaim:
@@ -116,13 +119,15 @@ def _check_content(state: Writer, round_: Round, attestation: Attestation) -> No
         raise FLError("FL-ATTESTATION-INCLUDED", "a participant is both included and refused")
     reveals = state.get_many(Reveal, [(attestation.task, attestation.round, participant) for participant in covered])
     for participant, reveal in zip(covered, reveals, strict=True):
-        if reveal is None:  # only those in the round's set can reveal
+        if reveal is None:  # A reveal also shows that the trainer submitted before the round was sealed.
             raise FLError("FL-ATTESTATION-INCLUDED", f"{participant} has not revealed")
-        # an update can be refused unread, for a size that cannot be right
+        # A validator must have fetched the updates that it includes, and those that the aggregation rule Krum excludes
+        # as outliers. It can refuse others without fetching them, for example if their size is wrong.
         used = participant in attestation.included or attestation.refused.get(participant) == KRUM_EXCLUDED
         if used and reveal.digest not in attestation.fetched:
             raise FLError("FL-ATTESTATION-FETCHED", f"the digest of {participant}'s update is not in fetched")
     if len(attestation.included) < round_.min_updates:
+        # Krum keeps only some valid updates, so `weighed` also counts those that it compared and excluded.
         weighed = lookup.task(state, attestation.task).aggregation.weighed(attestation.included, attestation.refused)
         if not attestation.included or weighed < round_.min_updates:
             raise FLError("FL-ROUND-MIN-UPDATES", f"{weighed} of {round_.min_updates} updates are included")

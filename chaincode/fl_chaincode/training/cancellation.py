@@ -1,9 +1,9 @@
 """Cancel a task, at the request of its creator or of a quorum of its validators.
 
-A cancellation takes effect when the current round ends, by commit or by abort; a round to which nobody has submitted
-may then be aborted at once. Committed rounds are settled as usual, and with the last of them the rest of the reward
-budget returns to the creator. If the validators are gone for good, a majority of the consortium ends the task without
-them, so that no tokens are lost.
+A cancellation takes effect when the current round is committed or aborted. A round without submissions may then be
+aborted at once. Committed rounds are still settled, that is, scored and paid, and the rest of the reward budget then
+returns to the creator (`Task.sponsor`). A majority of the consortium can also end a task at once (`force`), so that its
+tokens are not locked for ever if its validators are gone.
 """
 
 from dataclasses import replace
@@ -63,7 +63,6 @@ def keys(task: Task, round_: Round) -> list[str]:
 
 
 def _eligible_organisations(task: Task, round_: Round) -> tuple[str, ...]:
-    """Return the organisations that may ask to cancel a task: its creator and the round's validators."""
     return (task.sponsor, *(validator for validator in round_.validators if validator != task.sponsor))
 
 

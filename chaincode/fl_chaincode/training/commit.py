@@ -1,4 +1,9 @@
-"""Commit a round once a quorum attests one result. The decision needs only ledger data, so anyone may call it."""
+"""Commit a round once a quorum attests one result. The decision needs only ledger data, so anyone may call it.
+
+An attestation is a validator's result of recomputing the round, and quorum.py decides what follows from them. A commit
+writes the task's next model, number `j`, and moves the task's `Head`, the record of its current round and model. It
+also settles earlier rounds: it pays trainers by the scores that validators have revealed (opened) since.
+"""
 
 from dataclasses import replace
 
@@ -33,8 +38,8 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
         state: the ledger.
         task_id: the task's ID.
         number: the round's number.
-        aggregate: the digest of the summed updates, against which the proofs in the attestations are checked. Without
-            it nothing can be committed, but a round that cannot reach a quorum is still recognised.
+        aggregate: the digest of the summed updates. An attestation counts only if its `proof` hashes this digest.
+            Without it nothing is committed, but a round that cannot reach a quorum is retried, aborted or disputed.
     """
     stored = lookup.started_round(state, task_id, number)
     if stored.status == COMMITTED:
@@ -42,12 +47,13 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
     if stored.status == ABORTED:
         raise FLError("FL-ROUND-FINAL", f"round {number} is aborted")
     updates = lookup.update_keys(stored) if stored.status == OPEN else []
-    votes = lookup.voting_keys(stored, CLOSE, max(1, stored.attempt))
+    votes = lookup.voting_keys(stored, CLOSE, max(1, stored.attempt))  # A sealed round's first attempt is 1.
     state.prefetch((*updates, *votes, *lookup.attestation_keys(stored)))
     round_ = lookup.effective_round(state, stored)
     if round_.status == OPEN:
         raise FLError("FL-ROUND-OPEN", f"round {number} still takes updates")
     attestations = lookup.attestations(state, round_)
+    # In a sealed round, a quorum of votes to close ends the wait for validators that have not attested.
     silence_counts = len(lookup.voters(state, round_, CLOSE, round_.attempt)) >= round_.q
     decision = decide(round_, attestations, silence_counts, aggregate)
     if decision.kind == "commit":
@@ -63,7 +69,7 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
 
 
 def _fix_included(state: Writer, round_: Round, attestations: list[Attestation]) -> Round:
-    """Start a new attempt with only the updates that a quorum could fetch; abort the round if they are too few."""
+    """Start a new attempt with `included` set to the updates that a quorum could fetch; abort if they are too few."""
     included = fetched_by_quorum(round_, abort.revealed_digests(state, round_), attestations)
     if len(round_.usable(included)) < round_.min_updates:
         return abort.rerun(state, round_, abort.missed(state, round_))
@@ -86,7 +92,7 @@ def _write_committed_round(state: Writer, round_: Round, decision: Decision, agg
     )
     totals = CumulativeScores(task.id, state)
     head, settlements = _settle_earlier(state, task, _head_after_commit(state, committed, model), totals)
-    if task.scoring.rule == "none":  # nobody will open anything
+    if task.scoring.rule == "none":  # There are no scores to wait for, so this round is settled at once.
         evidence = settlement.Evidence(model, openings={}, unopened=(), all_attested=True)
         settlements.append(settlement.compute_settlement(task, committed, evidence, totals))
         head = settlement.without_unsettled(head, committed.number)
@@ -101,7 +107,6 @@ def _write_committed_round(state: Writer, round_: Round, decision: Decision, agg
 
 
 def _build_model_record(round_: Round, decision: Decision, aggregate: str | None) -> Model:
-    """Build, but do not store, the record of a round's new model from the attestations on which a quorum agrees."""
     winner = decision.winners[0]
     return Model(
         task=round_.task,
@@ -144,7 +149,7 @@ def _settle_earlier(
     for the rounds before it.
     """
     settlements = []
-    earlier = head.unsettled[:-1]
+    earlier = head.unsettled[:-1]  # The last entry is the round that this transaction commits.
     state.prefetch(Round.key_of(task.id, number) for number in earlier)
     rounds = [lookup.round_record(state, task.id, number) for number in earlier]
     keys = [key for round_ in rounds for key in lookup.settlement_keys(round_)]

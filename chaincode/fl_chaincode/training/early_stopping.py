@@ -1,19 +1,17 @@
 """Early stopping: decide from the validators' published metrics when a task has trained enough.
 
-A model's metric is the lower median of the opened integers, as its round's settlement has it. Models are judged in the
-order of their numbers, each as soon as it and all before it are settled:
+A model's metric is the lower median of the values that validators revealed for it, in millionths. It is known once the
+model's round is *settled*, that is, scored and paid. Models are judged in order, and the task stops for either reason:
 
-- `target`: the model is at least as good.
-- `patience`: it is the patience-th in a row that is not better than the best before it by at least `min_delta` (and by
-  at least 1). A model whose metric nobody opened is not better.
+- `target`: the model's metric is at least as good as the target.
+- `patience`: this many models in a row have not beaten the best one, or only by less than `min_delta`. A model without
+  a metric does not beat it.
 
-A rule with `v` compares a metric by its digits (metric_digits.py) if they were opened; any gain then counts.
+If `Task.stop.v` is set, very small and very large metrics are compared by their significant digits (metric_digits.py).
 
-When it takes effect: openings ride along with later rounds, so the judgement on model j falls when its round is
-settled, usually in the transaction that commits model j + 1 or j + 2. A task that is to stop opens no further round: it
-finishes in that very transaction if it is a commit, else when the round that runs then ends, by commit or by abort. So
-a task commits one or two models more than the one that stopped it, `head.best_j` names the best, and a round to which
-nobody has submitted yet may be aborted without votes.
+Validators reveal metrics after a round's commit, so model j is usually judged when model j + 1 or j + 2 is committed.
+The task then finishes with that commit. After a separate rounds:Settle, it finishes when its current round ends. So the
+last model need not be the best. The task's `Head` record names the best (`best_j`) and the last judged (`counted`).
 """
 
 from collections.abc import Sequence
@@ -44,6 +42,7 @@ def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Sett
             break
         metric, exact = task.stop.metric, None
         if task.stop.v is not None and metric + SUFFIX in settled.metrics:
+            # `head.best` holds only millionths, so the best model's digits are read from its settlement, if it exists.
             best = head.best_j and (fresh.get(head.best_j) or _stored_settlement(state, head, head.best_j))
             exact = value_of(settled.metrics, metric), value_of(best.metrics, metric) if best else None
         head = judge(task.stop, head, j, settled.metrics.get(metric), exact)
@@ -52,7 +51,7 @@ def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Sett
 
 def _stored_settlement(state: KeyReader, head: Head, j: int) -> Settlement | None:
     """Read the settlement of the round that produced a task's j-th model; None if there is none yet."""
-    model = state.get(Model, head.task, j)  # None for the one that this transaction commits
+    model = state.get(Model, head.task, j)  # None if this transaction commits it: it cannot read its own writes.
     return state.get(Settlement, head.task, model.round) if model else None
 
 
@@ -69,6 +68,7 @@ def judge(
         exact: The model's metric and the best metric before it, at the higher precision of `metric_digits.value_of`.
             By default, `value` and `head.best` are compared.
     """
+    # Either way, both numbers are in the unit of `value_of`, in which one millionth is `MILLIONTH`.
     own, best = exact or (None if each is None else each * MILLIONTH for each in (value, head.best))
     if own is not None and _is_better(rule, own, best):
         head = replace(head, best=value, best_j=j)
@@ -87,11 +87,10 @@ def _is_better(rule: StopSpec, value: int, best: int | None) -> bool:
     if best is None:
         return True
     gain = best - value if rule.direction == "min" else value - best
-    return gain >= max(1, rule.min_delta * MILLIONTH)
+    return gain >= max(1, rule.min_delta * MILLIONTH)  # A tie is no improvement, even if `min_delta` is 0.
 
 
 def _has_reached_target(rule: StopSpec, value: int) -> bool:
-    """Return whether a metric has reached the early stopping rule's target, if the rule has one."""
     if rule.target is None:
         return False
     target = rule.target * MILLIONTH

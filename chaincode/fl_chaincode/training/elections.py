@@ -78,7 +78,7 @@ def next_electorate(state: KeyReader, ended: Round) -> Electorate:
     """
     present = Electorate(ended.validators, ended.q, ended.term)
     votes = _read_election_votes(state, ended)
-    for leader in votes:
+    for leader in votes:  # Try each vote as the proposal. A quorum is a majority, so at most one proposal has one.
         same = [vote for vote in votes if (vote.validators, vote.q) == (leader.validators, leader.q)]
         if len(same) >= ended.q and (leader.validators, leader.q) != (present.validators, present.q):
             return (
@@ -110,7 +110,6 @@ def _read_election_votes(state: KeyReader, round_: Round) -> list[Election]:
 
 
 def _current_round(state: KeyReader, task_id: str) -> Round:
-    """Return a task's current round; raise `FLError` if the task has ended."""
     head = lookup.head(state, task_id)
     if head.status != RUNNING:
         raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}")

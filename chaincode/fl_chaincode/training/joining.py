@@ -1,8 +1,8 @@
 """Join, decline and start a task that waits for its trainers (`start: joined` in its specification).
 
-Its first round is written as waiting, and opens when the last trainer has joined. The creator can start the task
-without missing trainers. Only trainers that have joined are selected, and one that joins late can be selected from the
-next round on. No update can be submitted before the start.
+The task's first round is stored as *waiting*, takes no updates, and opens when the last trainer has joined. The creator
+(`Task.sponsor`) can open it earlier. Only trainers that have joined are selected, a late one from the next round on. A
+masked task (secure aggregation) always waits for all its trainers, which join it through masks.py.
 """
 
 from fl_chaincode import lookup
@@ -20,7 +20,7 @@ FIRST_ROUND = 1  # the number of the round that waits
 def join(state: Writer, caller: Caller, task_id: str, approval: str | None = None) -> Join:
     """Join a task as one of its trainers; the task starts when all its trainers have joined.
 
-    The optional `approval` is a keyed hash of the organisation's internal decision to take part. It is only stored.
+    The optional `approval` is an HMAC of the page on which the organisation approved the task. It is only stored.
     """
     task = lookup.task(state, task_id)
     if task.masking is not None:
@@ -53,7 +53,7 @@ def decline(state: Writer, caller: Caller, task_id: str) -> Decline:
 
 
 def record_join(state: Writer, task: Task, trainer: str, record: Record) -> None:
-    """Write the record by which a trainer joins, and start the task if it was the last one missing."""
+    """Write the record by which a trainer joins, and start the task if all its trainers have now joined."""
     if trainer not in task.trainers:
         raise FLError("FL-TRAINER-OUTSIDE", f"{trainer} is not a trainer of task {task.id}")
     head = lookup.head(state, task.id)
@@ -65,6 +65,8 @@ def record_join(state: Writer, task: Task, trainer: str, record: Record) -> None
     if waiting.status != WAITING or any(trainer not in joined for trainer in task.trainers):
         return
     if isinstance(record, Masking) and task.series is not None:
+        # A repeated analysis (`series`) also waits until three trainers have new patients, which `renew` checks.
+        # A transaction cannot read its own writes, so `record` replaces any stored record of this trainer.
         others = [known for known in lookup.maskings(state, task) if known.participant != trainer]
         if not repeated_analyses.renew(state, task, [*others, record]):
             return

@@ -1,8 +1,8 @@
 """Rehearsals of secure aggregation: each member publishes masked zeros, whose sum must be zero.
 
-The secrets of a rehearsal protect nothing else, so the members publish them if the sum is not zero. A member whose
-values do not follow from its secrets has masked incorrectly. If two members publish different secrets for their pair,
-one of them is wrong.
+Each pair of members derives its masks from a shared secret. A rehearsal's secrets are used for nothing else, so members
+can publish them if the sum is not zero. A member whose values do not follow from its secrets has masked incorrectly. If
+two members publish different secrets for their pair, one of them is wrong. The contract only stores these values.
 """
 
 from collections.abc import Mapping

@@ -13,7 +13,7 @@ Groups = tuple[tuple[str, ...], ...]
 def assign_groups(task: str, trainers: Iterable[str], count: int) -> Groups:
     """Return the groups of a task, each sorted, in the order of their first members.
 
-    The trainers are ordered by a hash and dealt in turn, so that none can choose its partners.
+    The trainers are sorted by a hash of the seed `task` and their IDs, and dealt to the `count` groups like cards.
     """
     ranked = sorted(trainers, key=lambda trainer: group_rank(task, trainer))
     return tuple(sorted(tuple(sorted(ranked[first::count])) for first in range(count)))

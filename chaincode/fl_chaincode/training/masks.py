@@ -1,7 +1,7 @@
 """Secure aggregation on the ledger: trainers join a masked task with a public key and a fixed weight.
 
-mask_groups.py decides the groups of a round, and single_step_updates.py takes the updates. No function unmasks
-anything.
+Each pair of trainers agrees on a secret by X25519, and derives from it the masks that hide their updates. The weight is
+a number of examples. mask_groups.py forms the groups whose masks cancel, and single_step_updates.py takes the updates.
 """
 
 from dataclasses import dataclass, replace
@@ -25,8 +25,9 @@ _LOW_ORDER = (0, 1, _ORDER_8, 39382357235489614581723060781553021112529911719440
 class MaskingClaim:
     """The second argument of masks:Join: ``{"public","num_examples","approval"}``.
 
-    These are the trainer's X25519 public key, its weight in every round and, optionally, a keyed hash of its
-    organisation's internal decision to take part.
+    `public` is the trainer's X25519 public key, and `num_examples` its weight in every round. The optional `approval`
+    is an HMAC of the page on which its organisation approved the task. The contract only stores it: the organisation
+    keeps the page and the HMAC's key, and can later prove with them what it approved.
     """
 
     public: str
@@ -45,15 +46,17 @@ def masking_claim(what: str, text: str) -> MaskingClaim:
 def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table: int = 1) -> Masking:
     """Join a task with secure aggregation, giving the caller's public key and its weight for all rounds.
 
-    The task starts when all its trainers have joined. A repeated analysis also waits until enough of them have new
+    The task starts when all its trainers have joined. A repeated analysis (`series`) also needs enough of them with new
     patients; until then, a trainer may join again with another `table`, the version number of its data.
     """
     task = masked_task(state, task_id)
-    number = None if table == 1 else table
+    number = None if table == 1 else table  # The record omits version 1.
     joined = Masking(task_id, caller.msp_id, claim.public, claim.num_examples, number, claim.approval)
     stored = state.get(Masking, task_id, caller.msp_id)
     if stored is not None:
-        known = replace(stored, approval=joined.approval)  # what was approved first stays
+        # The trainer joins again. If only `approval` differs, the first record stays. If `table` differs, the new
+        # record replaces it, but only while a repeated analysis waits. The key and the weight can never change.
+        known = replace(stored, approval=joined.approval)
         if known == joined:
             return stored
         if replace(known, table=joined.table) != joined:

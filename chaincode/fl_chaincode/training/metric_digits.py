@@ -9,14 +9,14 @@ from collections.abc import Mapping
 
 SUFFIX = ".digits"
 CAP = 10**12
-"""Millionths of a metric go no further than this in either direction."""
+"""Validators limit a metric to plus or minus this many millionths."""
 
 FINE = 1000
-"""From this many millionths, a metric has at least four digits."""
+"""From this many millionths on, a metric has four significant digits, and needs no second integer."""
 
 DIGITS = 7
 EXPONENT = 50
-"""Values from 10^-50 to 10^50 can be written."""
+"""The largest decimal exponent, positive or negative, that can be encoded."""
 
 ONE: int = 10 ** (EXPONENT + DIGITS)
 """The number 1 in the unit that `value_of` returns."""
@@ -29,6 +29,7 @@ def encode_digits(digits: int, exponent: int) -> int:
 
     `digits` is the seven significant digits as a signed integer: -2.8e10 has -2800000 and the exponent 10.
     """
+    # The shifted exponent is at least 1, and is written before the seven digits, so it decides the order first.
     size: int = (exponent + EXPONENT + 1) * 10**DIGITS + abs(digits)
     return size if digits > 0 else -size
 
@@ -43,9 +44,11 @@ def value_of(metrics: Mapping[str, int], name: str) -> int | None:
     if name not in metrics:
         return None
     millionths, number = metrics[name], metrics.get(name + SUFFIX, 0)
+    # This reverses `encode_digits`. `places` is the shifted exponent, and is 0 if there is no second integer.
     places, digits = abs(number) // 10**DIGITS, abs(number) % 10**DIGITS
     if not 0 < places <= 2 * EXPONENT + 1 or FINE <= abs(millionths) < CAP:
         return millionths * MILLIONTH
     value: int = (digits if number > 0 else -digits) * 10**places
     capped = max(-CAP * MILLIONTH, min(value, CAP * MILLIONTH))
+    # The two entries agree if the precise value, once capped, is within one millionth of the rounded one.
     return value if abs(capped - millionths * MILLIONTH) <= MILLIONTH else millionths * MILLIONTH

@@ -2,6 +2,7 @@
 
 Values are rounded to limit what they reveal about one record: counts to two significant digits, concordance to steps of
 2%, and predicted and observed rates to steps of 5%. A validation cannot be removed, not even a bad one.
+A *case* is a record with the outcome. Concordance is the share of (case, non-case) pairs that are ranked correctly.
 """
 
 from dataclasses import dataclass
@@ -14,7 +15,7 @@ from fl_chaincode.records import Validation
 from fl_chaincode.state import Reader, Writer
 
 MIN_CASES = 10
-"""The fewest records with each outcome. The contract checks only this many cases, and twice as many records."""
+"""The fewest cases (records with the outcome), and half the fewest records. The number of non-cases is not checked."""
 CONCORDANCE_STEP, RATE_STEP = 2, 5
 """The rounding steps, in percent, of the concordance and of the predicted and observed rates."""
 
@@ -25,7 +26,8 @@ class ValidationClaim:
 
     ``{"number","j","model":hash,"records","cases","pairs","said":int|null,"seen":int|null}``
 
-    The record class `Validation` explains the fields.
+    `number` counts the caller's validations in the task, and `model` is the digest of model `j`. `pairs` is the
+    concordance, `said` the predicted and `seen` the observed rate of the outcome, all in percent.
     """
 
     number: int

@@ -1,8 +1,9 @@
 """Message digests of the four-party computation (MPC) in a linked analysis, posted in numbered exchanges.
 
-A message has one or more authors, whose party numbers, 0 to 3, end its name. The messages are blobs, and the
-ledger holds their digests. If the authors of a message post different digests, the exchanges stop. See
-docs/crossing-protocol.md.
+In a linked analysis (`Task.crossing`), the parties compute on different columns about the same people. An *exchange* is
+one step of that computation. Its messages are files outside the ledger, which holds only their digests and sizes. A
+message's name ends with the numbers, 0 to 3, of the parties that write it: parties 1 and 3 both write ``sums.13``. The
+next exchange can begin only if all parties have posted, and these digests agree. See docs/crossing-protocol.md.
 """
 
 import re
@@ -21,7 +22,7 @@ from fl_chaincode.state import KeyReader, Reader, Writer
 
 MAX_EXCHANGES = 999
 MAX_MESSAGES = 512
-_SEARCH_STRIDE = 32  # its square is above MAX_EXCHANGES
+_SEARCH_STRIDE = 32  # keys per read in `_last_exchange_of`; its square must exceed MAX_EXCHANGES
 _NAME = re.compile(r"[a-z]{1,12}[0-9]{0,4}\.[0-3]{1,3}")
 _message = args.matching(_NAME, "a message's name, such as sums.13: letters, digits, a point and its authors", "x.0")
 
@@ -76,11 +77,11 @@ def post(state: Writer, caller: Caller, task_id: str, number: int, exchange: int
 def _check_messages(round_: Round, organisation: str, exchange: int, claim: Messages) -> None:
     """Reject a party's message digests for a multi-party computation step if they are malformed or exceed the limits.
 
-    The limits are `MAX_EXCHANGES` steps and `MAX_MESSAGES` messages. Each message needs a digest and a size. Its name
-    must end with its authors' party numbers in ascending order, among them that of the posting organisation.
+    Each message needs a digest and a size. Its name must end with its authors' party numbers in ascending order, among
+    them that of the posting organisation.
     """
     if exchange > MAX_EXCHANGES:
-        raise invalid("number", f"at most {MAX_EXCHANGES}")
+        raise invalid("number", f"at most {MAX_EXCHANGES}")  # exchanges:Post calls the exchange `number`.
     if len(claim.digests) > MAX_MESSAGES or claim.digests.keys() != claim.sizes.keys():
         raise invalid("messages", f"at most {MAX_MESSAGES}, each with a digest and a size")
     party = str(party_order(round_).index(organisation))
@@ -131,9 +132,10 @@ def exchange_progress(state: KeyReader, task: Task, round_: Round) -> Exchanging
     """Return how far an open round's multi-party computation has got; None if the round has none."""
     if task.crossing is None or round_.status != OPEN:
         return None
+    # A party posts only after all have posted the previous exchange, so any one party is at most one exchange behind.
     last = _last_exchange_of(state, round_, round_.selected[0])
     following = _parties_yet_to_post(round_, _read_exchange_records(state, round_, last + 1))
-    if last == 0 or len(following) < len(round_.selected):  # somebody has posted it, or nobody has posted any
+    if last == 0 or len(following) < len(round_.selected):  # Exchange last + 1 is the first, or has begun.
         return Exchanging(last + 1, following)
     return Exchanging(last, _parties_yet_to_post(round_, _read_exchange_records(state, round_, last)))
 
@@ -141,7 +143,7 @@ def exchange_progress(state: KeyReader, task: Task, round_: Round) -> Exchanging
 def _last_exchange_of(state: KeyReader, round_: Round, organisation: str) -> int:
     """Return the number of the last MPC protocol step that an organisation has posted; 0 for none.
 
-    An organisation's steps are numbered without a gap.
+    Its steps have no gap, so two batched reads suffice: steps 1, 33, 65 and so on, then the 32 after the last found.
     """
     last = 0
     for step in (_SEARCH_STRIDE, 1):
@@ -160,12 +162,10 @@ def read(state: Reader, task_id: str, number: int, exchange: int) -> Exchanged:
 
 
 def _read_exchange_records(state: KeyReader, round_: Round, exchange: int) -> list[Exchange]:
-    """Return the message digests that the parties have posted for one step of the MPC protocol."""
     keys = [(round_.task, round_.number, exchange, organisation) for organisation in sorted(round_.selected)]
     return [record for record in state.get_many(Exchange, keys) if record is not None]
 
 
 def _parties_yet_to_post(round_: Round, records: Sequence[Exchange]) -> tuple[str, ...]:
-    """Return the round's trainers that have no entry in `records`, the postings of one multi-party computation step."""
     posted = [record.organisation for record in records]
     return tuple(organisation for organisation in sorted(round_.selected) if organisation not in posted)

@@ -1,4 +1,7 @@
-"""Open the next round after a commit or an abort, or end the task."""
+"""Open the next round after a commit or an abort, or end the task.
+
+A task ends if it has all its models (`Head.j` counts them), has stopped early, is cancelled, or lacks privacy budget.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -18,7 +21,7 @@ def open_next_or_end(state: Writer, task: Task, head: Head, ended: Round, moved:
         task: the task.
         head: the task's `Head` record, with this transaction's new model, settlements and early stopping decision.
         ended: the round that this transaction commits or aborts.
-        moved: the trainers that come last in the next round's selection order.
+        moved: the trainers that are selected last in the next round, because they failed in an attempt at this model.
     """
     following = next_round_or_head(state, task, head, ended, moved)
     if isinstance(following, Head):

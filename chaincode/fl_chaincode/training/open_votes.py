@@ -1,7 +1,7 @@
-"""List the votes that others have started and in which an organisation has not voted yet, for tasks:Todo.
+"""List an organisation's open decisions for tasks:Todo: votes that others have started, and a task's early start.
 
-They are actions like those of pending_actions.py, but optional. Their *when* is ``"choice"``, and the other fields are
-the function's arguments, except `absent`, which lists the trainers that a task is waiting for.
+Each is an `Action`: a to-do entry that names a contract function and what the call is about. Unlike the calls in
+pending_actions.py, these are optional, so their `when` is ``"choice"``. A task's `sponsor` is its creator.
 """
 
 from collections.abc import Iterator
@@ -31,7 +31,7 @@ def in_task(state: Reader, task: Task, head: Head, round_: Round, me: str) -> It
             absent = [trainer for trainer in task.trainers if trainer not in joined]
             yield _optional_action("tasks:Start", task=task.id, round=round_.number, absent=absent)
     if me in round_.validators and state.get(Election, task.id, round_.term, me) is None:
-        # each of them once
+        # `term` numbers the sets of validators, and `q` is their quorum. The keys list each proposal once, in order.
         wanted = {(election.validators, election.q): None for election in elections.proposed_changes(state, round_)}
         for validators, q in wanted:
             about = {"term": round_.term, "validators": validators, "q": q}
@@ -71,7 +71,7 @@ def _open_dispute_votes(state: Reader, me: str) -> Iterator[Action]:
     locks = state.get_many(Lock, list(voters))
     for (deal, outcomes), lock in zip(voters.items(), locks, strict=True):
         if lock is None or any(me in outcome for outcome in outcomes.values()):
-            continue  # the deal has ended, or the vote is in
+            continue  # The order or offer has ended, since no tokens are locked for it, or `me` has voted.
         kind, owner, request_id = deal
         who, what = ("buyer", "order") if kind == ORDER else ("seller", "offer")
         for outcome in outcomes:
@@ -79,5 +79,4 @@ def _open_dispute_votes(state: Reader, me: str) -> Iterator[Action]:
 
 
 def _optional_action(function: str, **about: Any) -> Action:
-    """Build a to-do entry for a contract call that an organisation may make, but need not."""
     return cast(Action, {"function": function, "when": CHOICE, **about})

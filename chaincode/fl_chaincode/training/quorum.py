@@ -1,4 +1,9 @@
-"""Decide from a round's attestations whether to commit, retry, dispute or wait. Auditors use the same code."""
+"""Decide from a round's attestations whether to commit, retry, dispute or wait. Auditors use the same code.
+
+An attestation is a validator's result of recomputing a round; `Round.q` equal ones are a quorum. Its *proof* is a hash
+over the digest of the *aggregate*, the sum of the updates, so a validator cannot attest by copying another's result.
+Only attestations of the round's current *attempt* count; a retry starts the next attempt.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -18,7 +23,7 @@ class Decision:
         kind: one of four outcomes.
             ``commit``: a quorum of validators agrees on one result, and each has proven that it knew the aggregate.
             ``fix``: no result can reach the quorum, and validators fetched different updates. The round is retried
-            with those that a quorum could fetch. This waits until all have attested, or a quorum votes not to wait.
+            with the updates that a quorum could fetch, once all have attested or a quorum has voted not to wait.
             ``dispute``: no result can reach the quorum, and such a retry is of no use or has been made.
             ``wait``: the outcome is still open.
         winners: for ``commit``, the attestations that agree.
@@ -33,8 +38,6 @@ def decide(
 ) -> Decision:
     """Decide from a sealed round's attestations whether to commit it, retry it, mark it as disputed or wait.
 
-    A retry (``fix``) uses only the updates that a quorum of validators could fetch.
-
     Args:
         round_: the round, as `Round.effective` returns it.
         attestations: the attestations of the round's validators, by organisation.
@@ -45,7 +48,7 @@ def decide(
     """
     current = current_attestations(round_, attestations)
     candidates = [attestation for attestation in current if _is_consistent(round_, attestation)]
-    for leader in candidates:
+    for leader in candidates:  # Try each attested result in turn.
         winners = [
             candidate
             for candidate in candidates
@@ -53,6 +56,7 @@ def decide(
         ]
         if len(winners) >= round_.q:
             return Decision("commit", tuple(winners))
+    # `silent` counts the validators that may still attest, and `best` the supporters of the most frequent result.
     silent = 0 if silence_counts else len(round_.validators) - len(current)
     best = max(
         (sum(1 for candidate in candidates if candidate.result == leader.result) for leader in candidates), default=0
@@ -60,7 +64,7 @@ def decide(
     if best + silent >= round_.q:
         return Decision("wait")
     if round_.included is None and any(attestation.fetched != current[0].fetched for attestation in current):
-        # a list that is still to come can lift an update over the quorum: nothing is left out for being early
+        # Wait for silent validators first: their lists of fetched updates could give another update its quorum.
         return Decision("wait" if silent else "fix")
     return Decision("dispute")
 

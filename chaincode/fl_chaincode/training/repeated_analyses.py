@@ -1,11 +1,14 @@
 """Repeated analyses (a series): an analysis runs again only once three organisations have enough new patients.
 
-Each organisation numbers its tables, and the number grows with ten patients that no earlier table had. A task that
-names the first analysis in `series` opens when three earlier participants have a higher number than ever before in this
-series. So any difference that involves the newest analysis mixes ten new patients from each of three organisations.
-Others may join, stay away or bring the same patients.
+If two runs differed by only a few patients, subtracting their totals would expose those patients. So each organisation
+states the version of its data when it joins, and its SDK raises that version only for at least ten new patients. The
+version is `table` in its `Masking` record, and `Masking.number` returns it.
 
-The ledger cannot verify a number. A member that overstates it also weakens the protection of its own patients.
+A repetition is a task whose `series` names the first run. It starts when all its trainers have joined, and at least
+three of them are *renewed*: they took part in an earlier run, and now state a higher version than in any earlier run.
+The difference between two runs then includes new patients of three organisations, whatever the other trainers send.
+
+The ledger cannot verify a version. A member that overstates it also weakens the protection of its own patients.
 """
 
 import re
@@ -26,7 +29,7 @@ def check(state: KeyReader, task: Task) -> None:
     """Reject a task that repeats an earlier analysis, unless its settings match those of the analysis's first run.
 
     The first run must have started, and at least three of the task's trainers must have taken part in an earlier run.
-    A task that repeats nothing always passes.
+    A task that repeats nothing always passes. The messages call an analysis (`Task.adds_up`) a "study".
     """
     if task.series is None:
         return
@@ -48,10 +51,10 @@ def check(state: KeyReader, task: Task) -> None:
 
 
 def _plan_to_repeat(task: Task) -> tuple[object, ...]:
-    """Return the settings that a repeated analysis must share with its first run: data, purpose, model and `crossing`.
+    """Return the settings that a repeated analysis must share with its first run: those that define its totals.
 
-    These define the totals that are computed. The number of organisations is removed from the model's description,
-    because it may change between runs.
+    They are the data, the purpose, the model and, in a linked analysis, the protocol (`crossing`). The number of
+    organisations is removed from the model's description, because it may change between runs.
     """
     model = (task.model.kind, task.model.loss, _ORGANISATIONS.sub("", task.model.architecture))
     return task.data, task.purpose, model, task.crossing

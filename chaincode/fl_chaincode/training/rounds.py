@@ -1,4 +1,9 @@
-"""Vote on, seal and read rounds. Their other transitions are in commit.py, abort.py and settlement.py."""
+"""Vote on, seal and read rounds. Their other transitions are in commit.py, abort.py and settlement.py.
+
+A round is *sealed* when it takes no more updates: once all selected trainers have submitted, or by rounds:Seal after a
+quorum `q` has voted to close it. A vote is for one *attempt*, which is 0 while the round is open and counts from 1 once
+it is sealed. A vote to settle ends the wait for scores, so that a committed round can be paid.
+"""
 
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -34,7 +39,7 @@ def vote(
     if refused and kind != ABORT:
         raise FLError("FL-ARGUMENT-INVALID", "only a vote to abort names refused updates")
     if caller.msp_id not in lookup.task(state, task_id).validators:
-        round_ = state.get(Round, task_id, number)  # its validators may have been voted in
+        round_ = state.get(Round, task_id, number)  # The caller may have been elected since the task was created.
         if round_ is None or caller.msp_id not in round_.validators:
             raise FLError("FL-VALIDATOR-OUTSIDE", f"{caller.msp_id} is not a validator of round {number}")
     ballot = Vote(task_id, number, kind, attempt, caller.msp_id, dict(refused))

@@ -1,12 +1,13 @@
 """Client selection: choose the trainers of a round, and build the new round's record.
 
-Under the rules ``merit`` and ``standing`` the least often selected come first, because otherwise chance would decide
-payments more than the work does. Ties, and the order in every other task, are decided by a hash that includes the base
-model, which was unknown until it was committed. The remaining bias is documented.
+Under the scoring rules ``merit`` and ``standing``, the least often selected trainers come first, so that chance does
+not decide who can earn. Ties, and the whole order under other rules, are decided by a hash of the *base*, the model
+from which the round starts. The task's creator chooses the first base, and a trainer can change a later one by
+withholding its update, so both can influence the order a little.
 
-Two kinds of trainers come last: those that failed in earlier rounds for the same model, and those whose update for the
-previous model a quorum found invalid. So invalid updates cannot hold up a task. The penalty lasts for one model only,
-so a broken disk excludes no trainer for good.
+Two kinds of trainers are *moved* to the end: those that failed in an earlier round for the same model, and those whose
+update for the previous model a quorum found invalid. So other trainers get their turn if there are any. The penalty
+lasts for one model only, so a passing fault excludes no trainer for good.
 """
 
 from collections.abc import Mapping, Sequence
@@ -42,7 +43,7 @@ def open_round(
         number: the new round's number.
         j: the model that the round is to make.
         base: digest of the model before it.
-        electorate: the round's validators, quorum and term.
+        electorate: the round's validators, their quorum, and how often these have changed.
         moved: the trainers that come last in the selection order.
         joined: the trainers that have joined, if the task requires joining; None to read them from the ledger.
         before: the round that has just ended; None for the first.
@@ -51,6 +52,7 @@ def open_round(
         raise FLError("FL-ROUND-LIMIT", f"there is no round number after {MAX_NUMBER}")
     records = state.get_many(Participant, [(trainer,) for trainer in task.trainers])
     eligible = [record.msp_id for record in records if record is not None and record.status == ACTIVE]
+    # `task.joined` says that the task requires joining; the argument `joined` lists the trainers that have joined.
     if task.joined:
         present = lookup.joined_trainers(state, task) if joined is None else joined
         eligible = [participant for participant in eligible if participant in present]
@@ -63,6 +65,7 @@ def open_round(
     if groups is not None:
         eligible = [member for group in groups for member in group]
     turns = turns_after(before) if task.scoring.is_cumulative else None
+    # `task.lot` seeds the order: it is the task's ID unless the task sets `seed`. A round takes the first `k`.
     selected = tuple(order(task.lot, j, base, eligible, moved, turns)[: task.k])
     return Round(
         task=task.id,

@@ -1,10 +1,11 @@
 """Single-transaction updates (updates:Publish), for rounds in which copying another trainer's update is useless.
 
-A masked update is noise to all others, and a copy would spoil the sum of the copier's own group. With
-`sending: sealed` a trainer publishes only the digest, and keeps the file until the round is sealed. The file names its
-author, so validators reject it from a trainer that has copied the digest.
+Other rounds prevent copying in two steps: a commitment (updates:Submit), and later a reveal (updates:Reveal). `publish`
+writes the records of both at once, which is safe in two kinds of task:
 
-`publish` writes at once what `updates:Submit` and `updates:Reveal` write in other rounds.
+- With secure aggregation, a masked update looks random to all others, and a copy would spoil its own group's sum.
+- With `sending: sealed`, a trainer publishes only the digest, and keeps the file until the round takes no more updates.
+  The file names its author, so validators reject it from a trainer that has copied the digest.
 """
 
 from dataclasses import dataclass
@@ -57,6 +58,7 @@ def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: Pub
     _check_form(round_, claim)
     stored = state.get(Reveal, task_id, number, me)
     if stored is not None:
+        # A repeated call must match the first. A masked claim has no weight (None), so its weight is not compared.
         if claim != PublishClaim(stored.digest, stored.size, claim.num_examples and stored.num_examples):
             raise FLError("FL-CONFLICT", f"{me} has published another update in round {number}")
         return stored
@@ -65,7 +67,8 @@ def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: Pub
     if round_.status != OPEN:
         raise FLError("FL-ROUND-SEALED", f"round {number} is {round_.status}")
     weight = claim.num_examples or _joined_weight(state, task_id, me)
-    if claim.num_examples is not None or me in round_.declarations:  # A masked weight was checked when it joined.
+    # A declaration can be revoked after joining, and only a task with declarations can charge a privacy budget.
+    if claim.num_examples is not None or me in round_.declarations:  # Otherwise masks:Join has checked the weight.
         task = lookup.task(state, task_id)
         updates.check_weight(state, task, round_, me, weight)
         privacy_budgets.charge(state, task, me, round_.j)
@@ -90,7 +93,6 @@ def _check_form(round_: Round, claim: PublishClaim) -> None:
 
 
 def _joined_weight(state: Writer, task_id: str, participant: str) -> int:
-    """Return the weight (number of examples) with which a trainer joined a masked task."""
     joined = state.get(Masking, task_id, participant)
     if joined is None:
         raise FLError("FL-TASK-WAITING", f"{participant} has not joined task {task_id}")

@@ -1,4 +1,8 @@
-"""Parse and validate a task's specification, the argument of tasks:Create, before anything is written."""
+"""Parse and validate a task's specification, the argument of tasks:Create, before anything is written.
+
+specification.py explains the fields. `q` is the validators' quorum, and `k` the number of trainers in a round.
+`masking` is secure aggregation, `privacy` DP-SGD, `crossing` a linked analysis, and `series` a repeated analysis.
+"""
 
 from typing import Any
 
@@ -39,7 +43,7 @@ from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 MAX_ARCHITECTURE = 1024 * 1024  # characters
 MAX_DATA = 256 * 1024  # characters
-MAX_BOUND = 2**31 - 1  # a plain blob holds int32
+MAX_BOUND = 2**31 - 1  # An unmasked update is stored as int32.
 MAX_NOISE_DIGITS = 6
 PARTIES = 4
 """The number of parties in a linked analysis."""
@@ -107,6 +111,7 @@ def _check_task_consistency(task: Task) -> None:
         raise FLError("FL-TASK-QUORUM", f"q = {task.q} is not a majority of {len(task.validators)} validators")
     if not task.min_updates <= task.k <= len(task.trainers):
         raise FLError("FL-TASK-SPEC", "min_updates <= k <= the number of trainers must hold")
+    # The aggregate adds `k` updates, each with a weight of up to `max_examples` and integer values of up to `bound`.
     if task.k * task.max_examples * task.quantisation.bound >= SUM_LIMIT:
         raise FLError("FL-TASK-OVERFLOW", "k * max_examples * bound must stay below 2^63")
     if task.aggregation.byzantine is not None and not 2 * task.aggregation.byzantine < task.min_updates:
@@ -131,11 +136,7 @@ def _check_task_consistency(task: Task) -> None:
 
 
 def _check_training(training: TrainingSpec) -> None:
-    """Reject local training settings that do not go together.
-
-    FedProx needs its proximal weight `mu`, which no other algorithm may have. Only SCAFFOLD may have a version `v`. The
-    learning rate's `decay` must be above 0, and is given together with `decay_every`.
-    """
+    """Reject local training settings that do not go together."""
     if (training.algorithm == FEDPROX) != (training.mu is not None):
         raise FLError("FL-TASK-SPEC", "training.mu belongs to the algorithm fedprox, which needs it")
     if training.v is not None and training.algorithm != SCAFFOLD:
@@ -181,7 +182,7 @@ def _check_masking(task: Task, groups: int) -> None:
 
 
 def _check_bits(task: Task) -> None:
-    """Reject narrow updates whose width does not suit the task."""
+    """Reject a task whose `bits`, the reduced width of an update's values, does not suit it."""
     if task.adds_up:
         raise FLError("FL-TASK-SPEC", "an analysis adds exact totals, which fewer bits would round: leave out bits")
     if task.bits != (narrow := narrow_bits(is_masked=task.masking is not None)):
@@ -191,6 +192,8 @@ def _check_bits(task: Task) -> None:
 
 def _check_crossing(task: Task) -> None:
     """Reject a linked analysis whose settings do not fit a four-party computation of one result."""
+    # Each key is an error message, and its value says whether it applies. `k` needs no separate check, because
+    # the caller has checked that min_updates <= k <= the number of trainers.
     wrong = {
         f"there are {len(task.trainers)} trainers; exactly {PARTIES} compute together": len(task.trainers) != PARTIES,
         "k and min_updates must be 4: nobody can be left out": task.min_updates != PARTIES,
@@ -210,12 +213,10 @@ def _check_crossing(task: Task) -> None:
 
 
 def _masking_error(why: str) -> FLError:
-    """Return the FL-TASK-MASKING error for settings that secure aggregation cannot support."""
     return FLError("FL-TASK-MASKING", why)
 
 
 def _decode_model_spec(fields: Fields) -> ModelSpec:
-    """Decode the field `model` of a task's specification: its architecture, loss and initial weights' digest."""
     with fields:
         return ModelSpec(
             kind=fields.take("kind", args.identifier),
@@ -227,7 +228,6 @@ def _decode_model_spec(fields: Fields) -> ModelSpec:
 
 
 def _decode_training_spec(fields: Fields) -> TrainingSpec:
-    """Decode the field `training` of a task's specification: the settings of each trainer's local training."""
     with fields:
         return TrainingSpec(
             optimizer=fields.take("optimizer", args.name),
@@ -252,7 +252,8 @@ def _decode_server_optimiser_spec(fields: Fields) -> ServerSpec:
         options = {name: _decode_optimiser_setting(fields, name) for name in STEPS[step]}
         statistics = fields.sorted_unique("statistics", _POSITION, low=1) if "statistics" in fields else None
     if "epsilon" in options and _is_zero_decimal(options["epsilon"]):
-        # Adagrad's preconditioner never shrinks; that of the others can become 0.
+        # The step divides by epsilon plus the root of the preconditioner, a running total or mean of squared updates.
+        # Only FedAdagrad's preconditioner never shrinks, so only there does a positive start keep the divisor above 0.
         if step != "fedadagrad":
             raise invalid("server.epsilon", "above 0")
         if _is_zero_decimal(options["initial_preconditioner_value"]):
@@ -266,7 +267,6 @@ def _decode_optimiser_setting(fields: Fields, name: str) -> str:
 
 
 def _decode_quantisation_spec(fields: Fields) -> QuantisationSpec:
-    """Decode the field `quantisation` of a task's specification: the fixed-point format of updates."""
     with fields:
         return QuantisationSpec(f=fields.integer("f", 0, 52), bound=fields.integer("bound", 1, MAX_BOUND))
 
@@ -282,7 +282,6 @@ _BITS = args.Form(_decode_bits, {"type": "integer", "enum": [8, 16, 32]}, None)
 
 
 def _decode_aggregation_spec(fields: Fields) -> AggregationSpec:
-    """Decode the field `aggregation` of a task's specification: the rule that combines updates, and its options."""
     with fields:
         rule = fields.take("rule", args.one_of(*RULES))
         options: dict[str, Any] = {
@@ -297,7 +296,6 @@ def _decode_aggregation_spec(fields: Fields) -> AggregationSpec:
 
 
 def _decode_scoring_spec(fields: Fields) -> ScoringSpec:
-    """Decode the field `scoring` of a task's specification, filling in the default percentages."""
     with fields:
         rule = fields.take("rule", args.one_of(*SCORING))
         cap = fields.integer("cap_percent", 100, 100_000) if "cap_percent" in fields else 200
@@ -309,7 +307,6 @@ def _decode_scoring_spec(fields: Fields) -> ScoringSpec:
 
 
 def _decode_masking_spec(what: str, value: Any) -> MaskingSpec:
-    """Decode the field `masking` of a task's specification: the settings of secure aggregation."""
     with Fields(what, value) as fields:
         return MaskingSpec(
             groups=fields.integer("groups", 1, args.MAX_LIST),
@@ -318,7 +315,6 @@ def _decode_masking_spec(what: str, value: Any) -> MaskingSpec:
 
 
 def _decode_privacy_spec(what: str, value: Any) -> PrivacySpec:
-    """Decode the field `privacy` of a task's specification: the sampling, clipping norm and noise of DP-SGD."""
     with Fields(what, value) as fields:
         return PrivacySpec(
             batches=fields.integer("batches", 1, 1_000_000),
@@ -334,7 +330,6 @@ def _decode_linked_analysis_spec(what: str, value: Any) -> CrossingSpec:
 
 
 def _decode_early_stopping_spec(what: str, value: Any) -> StopSpec:
-    """Decode the field `stop` of a task's specification: the metric, target and patience of early stopping."""
     with Fields(what, value) as fields:
         return StopSpec(
             metric=fields.take("metric", args.name),
@@ -347,7 +342,6 @@ def _decode_early_stopping_spec(what: str, value: Any) -> StopSpec:
 
 
 def _decode_positive_decimal(what: str, value: Any) -> str:
-    """Return a decimal number as the text that was given; reject it unless it is above 0."""
     rate = args.decimal(what, value)
     if _is_zero_decimal(rate):
         raise invalid(what, "above 0")
@@ -355,7 +349,6 @@ def _decode_positive_decimal(what: str, value: Any) -> str:
 
 
 def _decode_decimal_below_one(what: str, value: Any) -> str:
-    """Return a decimal number as the text that was given; reject it unless it is at least 0 and below 1."""
     fraction = args.decimal(what, value)
     if not _is_zero_decimal(fraction.partition(".")[0]):
         raise invalid(what, "below 1")
@@ -363,5 +356,4 @@ def _decode_decimal_below_one(what: str, value: Any) -> str:
 
 
 def _is_zero_decimal(decimal: str) -> bool:
-    """Return whether decimal text, such as "0.00", has no digit other than 0."""
     return not decimal.strip("0.")

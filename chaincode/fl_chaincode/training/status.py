@@ -1,4 +1,9 @@
-"""The queries tasks:Status and tasks:Todo: a task's current state, and the calls that are due from the caller."""
+"""The queries tasks:Status and tasks:Todo: a task's current state, and the calls that are due from the caller.
+
+This module reads the ledger, and pending_actions.py derives the calls. A task's `Head` names its current round and its
+*unsettled* rounds, which are committed but not paid yet. *Openings* are the scores that validators have revealed, and
+an *exchange* is one step of the multi-party computation in a linked analysis.
+"""
 
 from collections.abc import Iterator
 
@@ -97,13 +102,12 @@ def todo(state: Reader, caller: Caller) -> list[Action]:
 
 
 def _is_active(state: Reader, caller: Caller) -> bool:
-    """Return whether the caller's organisation is registered, and neither suspended nor withdrawn."""
     participant = state.get(Participant, caller.msp_id)
     return participant is not None and participant.status == ACTIVE
 
 
 def _state(snapshot: TaskSnapshot) -> str:
-    """Return created, running, finished or cancelled; a task runs as soon as somebody has submitted to it."""
+    """Return the task's status, or ``created`` instead of ``running`` while its first round has no update."""
     head = snapshot.head
     fresh = head.status == RUNNING and head.round == 1 and not snapshot.submitted
     return CREATED if fresh else head.status
@@ -118,9 +122,9 @@ def _read_task_snapshot(
     cancelled: bool,
     exchange: Exchanging | None,
 ) -> TaskSnapshot:
-    """Read a task's current round, votes and attestations, from which each organisation's due calls follow."""
     submitted = lookup.submitters(state, stored)
     round_ = stored.effective(submitted)
+    # No trainer is absent if the task does not require joining (`task.joined` is false), or has ended.
     present = task.trainers if not task.joined or head.status != RUNNING else lookup.joined_trainers(state, task)
     absent = tuple(trainer for trainer in task.trainers if trainer not in present)
     unpaid = [lookup.round_record(state, task.id, number) for number in head.unsettled]
@@ -154,7 +158,6 @@ def _barred_trainers(state: Reader, task: Task, round_: Round) -> tuple[str, ...
 
 
 def _read_revealed_updates(state: Reader, round_: Round) -> dict[str, Revealed]:
-    """Return the digest, size and weight of each update that has been revealed in a round, by trainer."""
     reveals = state.get_many(Reveal, [(round_.task, round_.number, participant) for participant in round_.selected])
     return {
         reveal.participant: Revealed(reveal.digest, reveal.size, reveal.num_examples)
@@ -164,7 +167,6 @@ def _read_revealed_updates(state: Reader, round_: Round) -> dict[str, Revealed]:
 
 
 def _voters_by_kind_and_attempt(state: Reader, round_: Round) -> dict[str, dict[int, list[str]]]:
-    """Return the validators that have voted in a round, by kind of vote (close, abort or settle) and then attempt."""
     votes: dict[str, dict[int, list[str]]] = {}
     for vote in state.scan(Vote, round_.task, round_.number):
         if vote.organisation in round_.validators:
@@ -173,7 +175,6 @@ def _voters_by_kind_and_attempt(state: Reader, round_: Round) -> dict[str, dict[
 
 
 def _read_unsettled_round(state: Reader, round_: Round) -> Unsettled:
-    """Read the attestations, revealed scores and settlement votes of a round that is committed but unpaid."""
     return Unsettled(
         round=round_,
         attestations=lookup.attestations(state, round_),

@@ -23,11 +23,8 @@ from fl_chaincode.training.elections import Electorate
 def create(state: Writer, caller: Caller, specification: Task, inputs: tuple[str, ...] = ()) -> Task:
     """Create a task: lock its budget, write its initial model and open its first round.
 
-    Args:
-        state: the ledger.
-        caller: becomes the sponsor, who pays the budget and gets back what nobody earns.
-        specification: the task, still without its sponsor.
-        inputs: ids of the sponsor's token entries that cover the budget.
+    The caller becomes the task's `sponsor`, its creator. It pays the reward budget into escrow from its unspent token
+    entries `inputs`, and gets back what is not earned. If trainers must join first, the round is stored as waiting.
     """
     task = replace(specification, sponsor=caller.msp_id)
     stored = state.get(Task, task.id)
@@ -43,6 +40,7 @@ def create(state: Writer, caller: Caller, specification: Task, inputs: tuple[str
     initial = task.model.initial
     state.put(task)
     state.put(Escrow(task.id, task.sponsor, task.budget))
+    # Model 0 is the initial model. No round produced it, so it has a digest but no updates or attestations.
     state.put(Model(task.id, 0, 0, 0, None, initial, None, (), {}, None, None, ()))
     electorate = Electorate(task.validators, task.q, term=0)
     if not task.joined:

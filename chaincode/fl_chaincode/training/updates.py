@@ -1,7 +1,8 @@
 """Commit-reveal of updates: a trainer submits a commitment, and reveals its update once the round is sealed.
 
-Commitments are never compared with each other: a thief whose copy is ordered first must not lock out the owner. A copy
-cannot be opened, because the commitment names its participant.
+A round is *sealed* once it takes no more submissions. To *open* a commitment is to reveal the digest, weight (number of
+examples) and nonce that it hashes. It also hashes its trainer's ID, so a copied commitment cannot be opened. Equal
+commitments are allowed, because otherwise a copy that is ordered first would lock out the original.
 """
 
 from dataclasses import dataclass
@@ -78,7 +79,7 @@ def reveal(state: Writer, caller: Caller, task_id: str, number: int, claim: Reve
     opened = Reveal(task_id, number, caller.msp_id, claim.digest, claim.size, claim.num_examples, claim.nonce)
     stored = state.get(Reveal, task_id, number, caller.msp_id)
     if stored is not None:
-        if stored != opened:  # the commitment does not bind the size
+        if stored != opened:  # The commitment does not cover the size, so a second reveal could differ in it.
             raise FLError("FL-CONFLICT", f"{caller.msp_id} has revealed something else in round {number}")
         return stored
     if round_.status == OPEN:
@@ -97,6 +98,7 @@ def reveal(state: Writer, caller: Caller, task_id: str, number: int, claim: Reve
 def _refuse_published(round_: Round) -> None:
     """Reject a commit or reveal in a round whose updates are sent in one step, with updates:Publish."""
     if round_.publishes:
+        # Here "sealed" is the task's setting `sending: sealed`, not the status of the round.
         how = "sealed" if round_.groups is None else "masked"
         raise FLError("FL-TASK-MASKED", f"updates of task {round_.task} are {how}, and published in one step")
 

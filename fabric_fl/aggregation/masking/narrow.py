@@ -1,7 +1,8 @@
 """A member's side of masked updates with 16 bits: the scale that its group shares, and its part of the range.
 
-Masks cancel only if all members count in the same steps. Each derives them from committed files, so nothing is agreed.
-A member uses at most its share of the range, so the sum never wraps around.
+Masks cancel only if all members scale their values by the same power of two, whose exponent is the "shift". Each member
+derives it from committed files, so no messages are needed. A member uses at most its share of the 16-bit range, so the
+group's sum never wraps around.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from fabric_fl.aggregation.server_optimizers import server_step
 from fabric_fl.aggregation.tensors import Layout, Tensors
 
 HEADROOM = 16
-"""How many times a tensor's last largest change fits the range."""
+"""The range of a tensor's values is chosen to hold this multiple of its largest change in the last committed round."""
 
 _NEGLIGIBLE = 2.0**-100
 """Smaller changes count as none, so a member whose process flushes subnormal numbers to zero gets the same shifts."""
@@ -59,7 +60,7 @@ def last_changes(
     if state is None:
         changes = [distance / float(server["learning_rate"]) for distance in moved]
     else:
-        # v has only 1 - beta_2 of the newest square, and the range is to be at least twice the newest update.
+        # v weights the newest squared update by only 1 - beta_2, but the range must hold twice that update.
         factor = max(1.0, 2 / HEADROOM / sqrt(1 - float(server.get("beta_2", 0))))
         changes = [factor * sqrt(square) for square in _largest(_slices(state, layout, "F64", from_end=2), layout)]
     averaged = set(server.get("statistics", ()))  # Running statistics move by the plain mean under every step.
@@ -69,7 +70,7 @@ def last_changes(
 def shared_shifts(changes: Sequence[float], f: int, bound: int) -> tuple[int, ...]:
     """Return each tensor's shift: the smallest at which `HEADROOM` times its change, or else the bound, is in range.
 
-    A tensor counts with at least the median change, because it may have stood still by chance.
+    A change below the median is raised to the median, because the tensor may have barely moved by chance.
     """
     least = median_low([change for change in changes if change] or [bound * 2.0**-f])
     ranges = (ceil(min(max(change, least) * HEADROOM * 2.0**f, bound)) for change in changes)
@@ -81,7 +82,7 @@ class NarrowUpdate:
     """A member's weighted update with 16 bits, before it is masked.
 
     Attributes:
-        header: The update's facts, with `bits` 16.
+        header: The update's metadata, with `bits` 16.
         shifts: Each tensor's step is 2^shift units of the task's quantisation.
         steps: The member's part of its group's mean update in such steps, int16, in the model's layout.
         clipped: How many values of a tensor exceeded the member's share of the range, by name, if any did.
@@ -120,7 +121,7 @@ class NarrowUpdate:
                 most = int(min(NARROW_RANGE, weighting.bound >> shift) * share)
                 for part in _pieces(array):
                     x = np.multiply(part, factor * float(share) * 0.5**shift, dtype=np.float64)
-                    # What exceeds the task's bound was reported by `quantise`.
+                    # If the task's bound is the limit, `quantise` has already reported the clipping.
                     if weighting.bound >> shift > NARROW_RANGE and (count := np.count_nonzero(np.abs(x) > most)):
                         clipped[name] = clipped.get(name, 0) + int(count)
                     steps[start : start + x.size] = np.clip(
@@ -136,7 +137,6 @@ class NarrowUpdate:
         return self.steps.layout.split(np.concatenate(list(self._weighted_slices())))
 
     def _weighted_slices(self) -> Iterator[Int32]:
-        """Yield the values of `weighted` in flat order, in slices."""
         for array, shift in zip(self.steps.arrays(), self.shifts, strict=True):
             yield from (np.left_shift(part, shift, dtype=np.int32) for part in _pieces(array))
 

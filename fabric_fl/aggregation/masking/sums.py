@@ -15,10 +15,10 @@ _SUM_BITS = 30
 """Bits available for the magnitude of a group's sum. The remaining bit of int32 absorbs rounding errors."""
 
 NARROW_RANGE = 30_000
-"""The largest magnitude of a group's sum with 16 bits. Masks that do not cancel exceed it in every twelfth weight."""
+"""The largest magnitude of a group's sum with 16 bits. If masks do not cancel, about 1 value in 12 exceeds it."""
 
 MAX_NARROW_SHIFT = 17
-"""The largest shift of a tensor with 16 bits, at which the range covers every bound."""
+"""The largest shift (exponent of the scale 2^shift) with 16 bits. With it, the range covers any task's bound."""
 
 
 def scale_shift(num_examples: int, bound: int) -> int:

@@ -32,7 +32,8 @@ def serve(requests: TextIO, answers: TextIO) -> None:
     """
     for line in requests:
         answer, written = _handle_request(line)
-        files = [path.open("rb", buffering=0) for path in written if path.exists()]  # before they are moved away
+        # Open them before responding, because the caller then moves them.
+        files = [path.open("rb", buffering=0) for path in written if path.exists()]
         answers.write(json.dumps(answer) + "\n")
         answers.flush()
         if files:

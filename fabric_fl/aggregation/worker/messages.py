@@ -102,15 +102,12 @@ def _file_fingerprint_from_json(value: Json) -> Fingerprint | None:
 
 
 def _shallow_asdict(value: RoundInputs | AggregationResult) -> Json:
-    """Return a dataclass's fields as a dictionary, without converting or copying nested values."""
     return {field.name: getattr(value, field.name) for field in fields(value)}
 
 
 def _model_and_state_to_json(model: BlobFile, state: BlobFile | None) -> Json:
-    """Serialise the descriptions of a model file and of an optional optimiser state file as a JSON object."""
     return {"model": file_to_json(model), "state": None if state is None else file_to_json(state)}
 
 
 def _paths_to_strings(value: Json) -> Json:
-    """Return a copy of a dictionary with its `Path` values converted to strings, for JSON."""
     return {name: str(item) if isinstance(item, Path) else item for name, item in value.items()}

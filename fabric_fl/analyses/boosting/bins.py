@@ -57,7 +57,7 @@ class Feature:
         if not isinstance(self.column, Number):
             return last - 0.5
         low, high = self.column.bounds
-        if last == 0:  # no value is below it
+        if last == 0:  # Only missing values go left, so the threshold is below every value.
             return float((Fraction(low) - Fraction(1, 2)) / 10**self.column.decimals)
         above = low - (-(self.cells[last - 1] + 1) * (high - low) // CELLS)  # the first value of the next cell
         return float((Fraction(above) - Fraction(1, 2)) / 10**self.column.decimals)

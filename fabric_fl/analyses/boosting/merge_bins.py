@@ -18,7 +18,7 @@ def merge_small_bins(histograms: Integers, least: int) -> Integers:
         return histograms
     rows = histograms.reshape(-1, *histograms.shape[-2:])
     merged = np.zeros_like(rows)
-    group, index_sums = np.zeros_like(rows[:, 0]), np.zeros(len(rows), np.int64)  # of the bins being merged
+    group, index_sums = np.zeros_like(rows[:, 0]), np.zeros(len(rows), np.int64)  # running sums of merged bins
     last = np.zeros(len(rows), np.int64)
     for index in range(rows.shape[1]):
         group += rows[:, index]

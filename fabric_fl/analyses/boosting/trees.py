@@ -39,9 +39,9 @@ BITS = 20
 OF_PATIENTS = 2
 """The version from which strict trees apply the minimum cell size to patients, who may have several records."""
 
-_GROWN_WIDTH = 4  # digits per number of the shared trees
+_GROWN_WIDTH = 4  # base-256 digits per number in the flat vector of the trees
 _GAIN_BITS = 6  # fewer than BITS, because gains are larger
-_MAX_MODEL_SIZE = 4_000_000  # numbers in a model
+_MAX_MODEL_SIZE = 4_000_000  # the most numbers that a model may hold
 _IMPORTANCE_TREES = 30  # local trees that estimate feature importance
 
 
@@ -277,7 +277,7 @@ class Trees(Study):
             gain = np.asarray(score - g * g / (h + penalty))
         allowed = (left[..., 2] >= max(1, least)) & (right[..., 2] >= max(1, least)) & np.isfinite(gain)
         gain = np.where(allowed, gain, 0.0)
-        best = int(gain.argmax())  # the first of equals
+        best = int(gain.argmax())  # If gains are equal, the first split wins.
         if gain.reshape(-1)[best] <= 0:
             return 0, 0.0, [_gradient_hessian_count(total), (0, 0, 0)]
         feature, last = divmod(best, self.bins - 1)
@@ -371,7 +371,7 @@ class Trees(Study):
         size = self._max_nodes_per_level * self.bins
         for feature, bins in enumerate(binned):
             indices = nodes * self.bins + bins
-            for part, weight in enumerate(weights):  # whole numbers below 2^53 add up exactly
+            for part, weight in enumerate(weights):  # Integers below 2^53 add up exactly in float64.
                 added = np.bincount(indices, weight, size).reshape(self._max_nodes_per_level, self.bins)
                 sums[:, feature, :, part] = added.astype(np.int64)
         return merge_small_bins(sums, self.terms.schema.least)
@@ -512,7 +512,6 @@ class Trees(Study):
 
 
 def _gradient_hessian_count(side: Integers) -> tuple[int, int, int]:
-    """Return the summed gradient, hessian and record count of one side of a split as a tuple."""
     gradient, hessian, count = side.tolist()
     return gradient, hessian, count
 

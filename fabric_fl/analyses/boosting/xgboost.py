@@ -102,7 +102,7 @@ def _tree(study: Trees, grown: Ensemble, tree: int, values: npt.NDArray[np.float
         "categories_nodes": [],
         "categories_segments": [],
         "categories_sizes": [],
-        "default_left": [1] * count,  # bin 0, of missing values, is the first of those that go left
+        "default_left": [1] * count,  # Missing values are in bin 0, which always goes left.
         "id": tree,
         "left_children": left,
         "loss_changes": [0.0] * count,

@@ -50,7 +50,6 @@ class Groups(MultiRoundStudy):
     rounds = 3
 
     def _read(self, options: Options) -> None:
-        """Read the options of a Table 1: its version, the columns to describe and the grouping column `by`."""
         self.version = options.whole("v", OF_PATIENTS, VERSION, OF_PATIENTS)
         self._names, self._by = options.names("columns"), options.name("by")
 
@@ -93,7 +92,6 @@ class Groups(MultiRoundStudy):
 
     @property
     def _min_cell_size(self) -> int:
-        """Return the minimum number of people that a table cell needs to be published, as the schema sets it."""
         return self.terms.schema.least
 
     @property
@@ -174,7 +172,6 @@ class Groups(MultiRoundStudy):
         return PeopleCounter(table, self._min_cell_size, self.chance)
 
     def _group_masks(self, table: Table) -> list[Mask]:
-        """Return a boolean mask of the records for each level of the grouping column."""
         return [np.asarray(table.values[self.by.name] == level) for level in range(levels(self.by))]
 
     def _value_masks(self, table: Table) -> list[tuple[str, Mask]]:

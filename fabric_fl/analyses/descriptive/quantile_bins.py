@@ -15,7 +15,7 @@ from fabric_fl.data.schema import CELLS, Number
 from fabric_fl.data.spec import DataSpec
 
 _MIN_CELLS = 16
-_PEOPLE_PER_CELL = 20  # unless that gives fewer than the minimum of cells
+_PEOPLE_PER_CELL = 20  # the intended number of people per bin, within the limits on the number of bins
 
 
 def first_ends(terms: DataSpec, column: Number) -> list[int]:

@@ -37,7 +37,6 @@ class Description(MultiRoundStudy):
     rounds = 2
 
     def _read(self, options: Options) -> None:
-        """Read the options of the summary statistics: the version and the columns to describe."""
         options.whole("v", VERSION, VERSION, VERSION)
         self._names = options.names("columns")
 
@@ -61,7 +60,6 @@ class Description(MultiRoundStudy):
 
     @cached_property
     def _column_index_pairs(self) -> tuple[tuple[int, int], ...]:
-        """Return every unordered pair of described columns, as indices into `columns`."""
         return tuple(combinations(range(len(self.columns)), 2))
 
     @cached_property
@@ -117,7 +115,6 @@ class Description(MultiRoundStudy):
         return np.array(counts, object)
 
     def _non_missing_masks(self, table: Table) -> list[Mask]:
-        """Return, for each described column, a mask of the records that have a value in it."""
         return [table.given(column.name) for column in self.columns]
 
     def counted(self, shared_state: Float64) -> SummaryCounts:
@@ -132,7 +129,7 @@ class Description(MultiRoundStudy):
         cells_fine = iter((cells.enough(least) | (cells.sizes == 0)).tolist())
         together = np.ones((len(self.columns), len(self.columns)), np.bool_)
         for first, second in self._column_index_pairs:
-            # The records in one column's sums but not in the joint sums must not be few.
+            # Subtracting a pair's sums from one column's sums must not isolate a few records.
             for one, other in ((first, second), (second, first)):
                 cell = next(cells_fine)
                 if not (filled[other] or (fine[other] if filled[one] else cell)):

@@ -180,7 +180,6 @@ def _base_share(counts: SummaryCounts, means: Float64, column: Column, level: in
 
 
 def _finite_or_none(value: float) -> float | None:
-    """Return the value as a float, or None if it is infinite or NaN."""
     return float(value) if math.isfinite(value) else None
 
 

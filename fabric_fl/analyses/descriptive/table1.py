@@ -164,7 +164,6 @@ def _has_all_levels(known: np.ndarray[tuple[int], np.dtype[np.bool_]]) -> bool:
 
 
 def _suppressed_cell(combined: Table1Totals) -> str:
-    """Return the text that a Table 1 shows in place of a cell with too few people."""
     return f"fewer than {2 * combined.terms.schema.least} in a group"
 
 

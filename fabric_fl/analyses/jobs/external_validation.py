@@ -123,7 +123,6 @@ def check_file(
 def _read_wanted_columns(
     whole: Schema, wanted: Schema, data: Any, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> Table:
-    """Read a table with only the `wanted` columns of the schema."""
     others = {column.name for column in whole.file_columns} - {column.name for column in wanted.columns}
     reading, usual = (None if given is None else given.without(others) for given in (reading, usual))
     return read_new_records(data, wanted, with_earlier_options(data, wanted, reading, usual))[0]

@@ -39,7 +39,7 @@ _ITERATED: Mapping[str, Any] = {
     "scoring": {"rule": "standing"},  # so that the metric `step` is published
     "stop": {"metric": "step", "direction": "min", "target": 10, "patience": None, "min_delta": 0},
 }
-"""The task fields of an iterative analysis, which ends at a step of a hundred-thousandth of a standard error."""
+"""The task fields of an iterative analysis, which ends once a step is at most 0.00001 standard errors."""
 
 
 def _take_part_in_curves(member: OrganisationContext, task: Task, options: RunOptions) -> None:

@@ -1,4 +1,4 @@
-"""Run one party of a vertical federated regression: exchange the protocol's messages, and publish the result.
+"""Run one party of a linked regression: exchange the protocol's messages, and publish the result.
 
 The party also posts its digests on the ledger.
 
@@ -48,7 +48,7 @@ _MAX_DISPUTES = 2
 
 
 class LinkedRole:
-    """Runs one organisation's side of the four-party secure computation of a vertical federated regression.
+    """Runs one organisation's side of the four-party secure computation of a linked regression.
 
     Attributes:
         fault: The error that stops the task; None while it can continue.
@@ -160,7 +160,7 @@ class LinkedRole:
     def _holder_input(self) -> HolderInput | None:
         """Return this organisation's linkage keys and columns for the computation. Its table is read only once."""
         if self._read is None:
-            trainer = cast("LinkedTrainer", self._part.trainer)  # the adapter of this role's kinds
+            trainer = cast("LinkedTrainer", self._part.trainer)
             self._read = (trainer.holder_input(self._part.training, self._part.msp_id),)
         return self._read[0]
 
@@ -188,7 +188,7 @@ class LinkedRole:
             if not part.store.has(digests[name]):
                 message = folder / f"{name}.message"
                 message.write_bytes(numbers.data)
-                part.store.adopt(message, digests[name], durable=False)  # it can be made again
+                part.store.adopt(message, digests[name], durable=False)  # It can be recomputed.
         self._posted = exchange.number
         if exchange.progress != self._last_progress:
             self._last_progress = exchange.progress
@@ -210,7 +210,7 @@ class LinkedRole:
             name: self._fetch_message(digests[name], sizes[name], [names[party] for party in writers(name)])
             for name in exchange.wanted
         }
-        assert self._steps is not None  # They produced this exchange.
+        assert self._steps is not None  # The current exchange came from them.
         try:
             self._exchange = self._steps.send(Received(messages, sizes, digests))
         except StopIteration as end:
@@ -267,7 +267,7 @@ class LinkedRole:
         if part.msp_id not in round_.validators:
             return False
         if self.fault is not None or round_.number >= _MAX_DISPUTES:
-            # Each disputed round may have revealed sums of the others' columns to a dishonest party.
+            # Give up: each disputed round may have revealed sums of the others' columns to a dishonest party.
             if part.msp_id in status.cancel_wanted_by:
                 return False
             part.ledger.cancel_task(part.task.id)

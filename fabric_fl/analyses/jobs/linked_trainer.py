@@ -1,4 +1,4 @@
-"""Supply an organisation's columns to a vertical federated regression, and build its initial model and report.
+"""Supply an organisation's columns to a linked regression, and build its initial model and report.
 
 The trainer adapter also serves an organisation that contributes no columns and only computes.
 """
@@ -37,7 +37,7 @@ logger = logging.getLogger(__name__)
 
 
 class LinkedTrainer:
-    """Supplies an organisation's columns and linkage keys to a vertical federated regression, in place of a trainer.
+    """Supplies an organisation's columns and linkage keys to a linked regression, in place of a trainer.
 
     Args:
         trainer: The organisation's ordinary trainer, which supplies the table; `NoData` if it holds no columns.
@@ -103,7 +103,7 @@ class LinkedTrainer:
         return holder_input
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Raise `ModelError`: a vertical federated regression is computed jointly, and has no local training step."""
+        """Raise `ModelError`: a linked regression is computed jointly, and has no local training step."""
         raise ModelError(f"no organisation can train its own model for {task.id}", code="FL-MODEL-KIND")
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
@@ -114,7 +114,7 @@ class LinkedTrainer:
         """Do nothing, because this trainer holds no resources."""
 
     def _taking_part(self, task: TrainingTask, records: Table) -> Table:
-        """Return the records that a vertical federated regression may use, and note locally which patients it reads.
+        """Return the records that a linked regression may use, and note locally which patients it reads.
 
         Records are excluded if comparing this analysis with an earlier one could expose them. A task that has already
         begun gets the same records as at its start.
@@ -161,12 +161,11 @@ class LinkedTrainer:
 
 
 def _linked_design(task: TrainingTask) -> LinkedDesign:
-    """Return the design of a task's linked regression, parsed from its options and data specification."""
     return design_of(task.kind, task.architecture, task.data)
 
 
 def describe_linked(request: ModelRequest) -> ModelDescription:
-    """Return the model kind, options and all-zero initial model for the vertical federated regression in a task file.
+    """Return the model kind, options and all-zero initial model for the linked regression in a task file.
 
     Raises:
         StudyError: The task file does not say who holds each column, or the options do not match the schema.

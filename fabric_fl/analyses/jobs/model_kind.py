@@ -67,7 +67,7 @@ def describe_again(task: Task, organisations: int) -> ModelDescription:
     options = {**json.loads(task.model.architecture), "organisations": organisations}
     terms = DataSpec.from_text(task.data or "")
     study = read_study(task.model.kind, json.dumps(options), terms)
-    if isinstance(study, Trees):  # Trees of earlier versions look like new ones with `strict: false`.
+    if isinstance(study, Trees):  # Trees have no reliable version: old ones look like `strict: false`.
         has_notes, origin = study.strict, f"the trees of {task.id} are not strict, as in earlier versions"
     else:
         has_notes, origin = (

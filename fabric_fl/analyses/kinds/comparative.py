@@ -162,7 +162,7 @@ class ComparativeAnalysis(Analysis):
         if self.adjusts_for_organisation:
             adjusted.append("organisation" if adjusted else "the organisation")
         how = f"adjusted only for {listed(adjusted)}" if adjusted else "not adjusted for anything"
-        # A plan does not distinguish "no" from "I do not know", so the result cannot claim that it was not.
+        # A plan stores "not randomised" and "unknown" alike, so the sentence must hold for both.
         unknown = f"The plan does not say that {as_words(findings.about)} was randomised"
         return f"{unknown}. The result is {how}; other differences may explain it."
 
@@ -178,7 +178,7 @@ class ComparativeAnalysis(Analysis):
     def _coverage_caution(self, findings: Findings) -> str:
         """Return a warning if the compared risks or means cover fewer people than were analysed; otherwise ""."""
         comparison, people = findings.comparison, findings.people or 0
-        if comparison is None or comparison.people + findings.organisations >= people:  # Each may round by one.
+        if comparison is None or comparison.people + findings.organisations >= people:  # Allow for rounding.
             return ""
         shorter = ", or observed one for a shorter time" * self.is_timed
         return (

@@ -128,10 +128,10 @@ class Wording:
         if column is None or effect is None or effect.same_outcome is None:
             return None
         yes, no = effect.same_outcome
-        yes = min(yes, self.findings.outcomes or yes)  # It is rounded, and the number of all outcomes is not.
+        yes = min(yes, self.findings.outcomes or yes)  # `yes` is rounded, so it can exceed the exact total.
         other_yes = max(0, (self.findings.outcomes or 0) - yes)
         other_no = max(0, self.findings.records - yes - no - other_yes)
-        if yes and no:  # Then all others have the same outcome, whatever the rounded counts say.
+        if yes and no:  # This group has both outcomes, so all other people have the same one, despite rounded counts.
             other_yes, other_no = (0, other_yes + other_no) if other_yes < other_no else (other_yes + other_no, 0)
         named = self.schema.column(column.name)
         others = with_level(named, effect.against) if len(_effects_without_missing(column)) == 1 else "others"

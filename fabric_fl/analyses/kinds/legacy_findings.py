@@ -1,4 +1,7 @@
-"""Extract numeric results (`Findings`) from the results table of an old-format or vertical federated regression."""
+"""Extract numeric results (`Findings`) from a regression's results table, if its report has none.
+
+Two kinds of regression need this: those of old tasks (`analyses.legacy`), and all linked regressions, also new ones.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +76,6 @@ def _column_of(factor: str, columns: Sequence[str]) -> str:
 
 
 def _column_findings(name: str, rows: Sequence[Record], squares: Sequence[Record]) -> ColumnFindings:
-    """Return a column's effects and Bonferroni-corrected p-value, from its rows in a regression's results table."""
     effects = tuple(_effect_from_row(name, record) for record in rows)
     return ColumnFindings(name, effects, p=_bonferroni_p([*rows, *squares]), has_square=bool(squares))
 

@@ -20,7 +20,7 @@ from fabric_fl.data.spec import DataSpec
 
 Steps = Sequence[Mapping[str, Any]]
 
-_MIN_AT_RISK = 20  # Fewer people say little about a group's risk.
+_MIN_AT_RISK = 20  # With fewer people at risk, a group's estimated risk is unreliable.
 _YEARS = {"days": 365.25, "weeks": 52.18, "months": 12.0, "years": 1.0}
 
 

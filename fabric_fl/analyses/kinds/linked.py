@@ -1,6 +1,6 @@
-"""Describe in words the result, methods and limitations of a vertical federated (linked) regression.
+"""Describe in words the result, methods and limitations of a linked regression.
 
-In such a regression, different organisations hold different columns about the same people.
+In a linked regression, several organisations (the parties) hold different columns about the same people.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from fabric_fl.data.labels import as_words
 
 
 class _Linked(Regression):
-    """The base class that adapts a regression's sentences to a vertical federated (linked) regression.
+    """The base class that adapts a regression's sentences to a linked regression.
 
     Such a regression has no `Study`; the package `analyses.linked` computes it.
     """
@@ -53,11 +53,11 @@ class _Linked(Regression):
 
     def reveals(self) -> Sequence[str]:
         """Return no disclosure warnings, because those of an ordinary regression do not apply to a linked one."""
-        return ()  # No totals of single organisations are added.
+        return ()
 
 
 class LinkedLinear(_Linked, Linear):
-    """Writes the plan, result and methods sentences for a vertical federated (linked) linear regression."""
+    """Writes the plan, result and methods sentences for a linked linear regression."""
 
 
 class LinkedLogistic(_Linked, Logistic):

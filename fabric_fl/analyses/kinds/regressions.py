@@ -32,7 +32,7 @@ SAME_LENGTH_QUESTION = design_question(
 )
 _TIME_WORDS = {"time", "days", "weeks", "months", "years", "followup", "follow", "survival", "futime", "tte"}
 _OTHER_WORDS = {"up", "until", "to", "of", "in", "observed", "then"}
-"""The name of a time of observation has one of the time words, and otherwise only these or the outcome's."""
+"""A follow-up time's name has a word of `_TIME_WORDS`. Its other words are these, or from the outcome's name."""
 
 
 class Regression(ComparativeAnalysis):
@@ -238,7 +238,7 @@ class Logistic(Regression):
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
         """Create the `Study` of a new logistic regression, omitting follow-up times from the default predictors."""
         times = _times_observed(terms)
-        is_earlier_plan = terms.plan is not None and not terms.plan.design  # Its task on the ledger must still match.
+        is_earlier_plan = terms.plan is not None and not terms.plan.design  # Old plans keep their old default columns.
         if times and "columns" not in fields and "v" not in fields and not is_earlier_plan:
             fields = {**fields, "columns": [each.name for each in terms.schema.features if each.name not in times]}
         return super().new_study(kind, fields, terms)
@@ -333,7 +333,7 @@ class Cox(Regression):
         headline, curves = super().answer(report, context), context.curves
         if self.findings(report).curves or curves is None or not curves.records or not is_pooled(curves):
             return headline
-        # An earlier version has no risks, only the pooled curves of a second task.
+        # Old tasks have no standardised risks, so quote the pooled curves that a second task computed.
         people = f"{headline.people} {pooled_risks(self.terms, curves)}".strip()
         return replace(headline, people=people, cautions=(*headline.cautions, *pooled_warning(curves)))
 

@@ -82,7 +82,6 @@ class Summary(Analysis):
 
 
 def _has_p_values(report: Report) -> bool:
-    """Return whether any row of the report has a p-value."""
     return any(record.get("p") is not None for record in report.records)
 
 

@@ -35,7 +35,6 @@ class BoostedTrees(Analysis):
 
     @property
     def _trees_study(self) -> Trees:
-        """Return the `Trees` object that computes this analysis, built from its options."""
         return Trees(self.kind, self.fields, self.terms)
 
     def planned(self) -> str:
@@ -44,7 +43,7 @@ class BoostedTrees(Analysis):
 
     def answer(self, report: Report, context: Context) -> Headline:
         """Return a headline that names the most important column, or the report's title if it ranks no columns."""
-        if not report.picture:  # a scorecard
+        if not report.picture:  # A scorecard has no chart of the columns' importance.
             return Headline(f"{report.title}.")
         first = as_words(report.records[0]["column"])
         return Headline(f"To predict {self.outcome}, the trees rely most on {first}.", numbers=f"{report.title}.")

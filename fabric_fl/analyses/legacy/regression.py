@@ -130,7 +130,7 @@ class Regression(Study):
         self.predictors: Predictors = predictors(
             self.terms, names, self._reference, intercept=self.kind != COX, without=taken
         )
-        self.rounds = ROUNDS if self.kind != LINEAR else 1 + self.robust  # its residuals are known after the first
+        self.rounds = ROUNDS if self.kind != LINEAR else 1 + self.robust  # Robust errors need a second round.
         given = {"reference": self._reference, "time": self.time, "penalty": self.penalty, "robust": self.robust}
         self.fields |= {"columns": names} | {name: value for name, value in given.items() if value}
 
@@ -139,7 +139,7 @@ class Regression(Study):
         needed = [self.target.name, *([self.time] if self.time else [])]
         kept = complete(table, self.predictors.columns, needed)
         if self.time is not None and self.kind == POISSON:
-            kept &= table.values[self.time] > 0  # Nothing is counted in a person who was not observed.
+            kept &= table.values[self.time] > 0  # A record without observation time is excluded.
         return table.take(in_large_groups(table, self.predictors.columns, kept))
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
@@ -245,7 +245,7 @@ class Regression(Study):
         first = self.kind != LINEAR and likelihood == 0  # The first round has no coefficients to evaluate.
         errors, free = np.sqrt(inverse.diagonal()), inverse
         stuck = errors > _FREEZE_ERROR
-        # Otherwise the weights of their records vanish, and other predictors with them.
+        # Freeze diverging coefficients. Otherwise their records' weights vanish, and other predictors are lost too.
         if self.kind != LINEAR and stuck.any():
             free, moves, _, _ = sweep(information, score[:columns], 0.0, kept & ~stuck)
             beta = beta - inverse @ score[:columns] + moves
@@ -290,7 +290,7 @@ class Regression(Study):
             return constant
         if self.kind == LINEAR:
             return normal_likelihood(squares * self._scale**2, records)
-        if self.kind == POISSON:  # With an offset it needs the total time, which is not sent.
+        if self.kind == POISSON:  # With an offset, the null likelihood needs the total time, which is not sent.
             return math.nan if self.time else constant + _times_log(total, total / records) - total
         return _times_log(total, total / records) + _times_log(records - total, 1 - total / records)
 
@@ -474,7 +474,7 @@ def _title(study: Regression, fit: Fit) -> str:
         text += f", {round(fit.total):,} in all"
     else:
         text += f", {round(fit.total):,} yes"
-    if study.kind != LINEAR and fit.step > TOLERANCE * 1.05:  # the ledger rounds to millionths
+    if study.kind != LINEAR and fit.step > TOLERANCE * 1.05:  # 5% slack, as the ledger rounds to millionths.
         text += f"; NOT SETTLED: the last round still moved it by {fit.step:.2g} standard errors"
     return text
 
@@ -549,7 +549,7 @@ def _formula(study: Regression, fit: Fit) -> str:
     """Return the prediction as a spreadsheet formula, for a table with the schema's column names."""
     beta, _ = study.in_units(fit)
     parts = []
-    if study.kind == COX:  # against the average patient
+    if study.kind == COX:  # Hazard ratios are relative to the average patient.
         parts.append(f"{-float(study.average(in_units=True) @ beta):+.12g}")
     for index, term in enumerate(study.predictors.terms):
         if index not in fit.why:

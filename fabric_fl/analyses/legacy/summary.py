@@ -25,7 +25,7 @@ from fabric_fl.data.table import Table
 KIND = "summary"
 
 _BITS = 40
-_MAX_VARIABLES = 100  # Their cross products are sent.
+_MAX_VARIABLES = 100  # An update holds the product of every pair of variables.
 
 
 class Summary(Study):
@@ -34,7 +34,6 @@ class Summary(Study):
     width = 12
 
     def _read(self, options: Options) -> None:
-        """Read the option `columns`, the names of the columns to describe."""
         self._names = options.names("columns")
 
     def _prepare(self) -> None:
@@ -156,7 +155,6 @@ class Summary(Study):
 
 
 def _finite_or_none(value: float) -> float | None:
-    """Return the value as a float, or None if it is infinite or NaN."""
     return float(value) if math.isfinite(value) else None
 
 

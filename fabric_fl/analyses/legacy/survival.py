@@ -31,7 +31,7 @@ from fabric_fl.tabular.distributions import chi_squared_p
 
 KIND = "survival"
 
-_MAX_COUNTS = 1 << 18  # in a model
+_MAX_COUNTS = 1 << 18  # the most counts that a model may hold
 
 
 class Survival(Study):
@@ -42,7 +42,6 @@ class Survival(Study):
     """
 
     def _read(self, options: Options) -> None:
-        """Read the options of the survival curves: the time column, the grouping column and the step length."""
         self._names = options.name("time"), options.name("by")
         self.step = options.number("step", 1, 1e-9, 1e15)
 

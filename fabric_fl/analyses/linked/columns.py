@@ -1,4 +1,4 @@
-"""Build the design matrix of a vertical federated regression, and record which organisation holds each predictor."""
+"""Build the design matrix of a linked regression, and record which organisation holds each predictor."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _MAX_SUM_OF_SQUARES = 2.0**61
 
 
 class LinkedDesign:
-    """The predictors and outcome of a vertical federated (linked) regression, and which organisation holds each.
+    """The predictors and outcome of a linked regression, and which organisation holds each.
 
     Args:
         kind: `linear` or `logistic`.

@@ -1,4 +1,4 @@
-"""The errors that end a vertical federated (linked) regression, such as a missing or malformed protocol message."""
+"""The errors that end a linked regression, such as a missing or malformed protocol message."""
 
 from __future__ import annotations
 

@@ -300,7 +300,6 @@ def held_share(parts: Parts, party: int) -> UInt64:
 
 
 def _set_share(parts: Parts, party: int, numbers: UInt64) -> None:
-    """Store an array as the secret share with the given index."""
     parts[party] = numbers
 
 

@@ -50,9 +50,9 @@ PAIR = "fl/cross/pair/v1"
 """The domain separator of the secrets that two parties share."""
 
 HASHES, SUMS = 2, 6
-"""The exchanges in which holders send the hashes of their people, and in which products across holders are revealed."""
+"""The numbers of the protocol steps that send hashed identifiers, and that reveal products of parties' columns."""
 
-_BLOCK = 1 << 17  # people whose sines are sent together
+_BLOCK = 1 << 17  # people per batch of secret-shared sines and cosines
 _HALVES = 64
 _MAX_PEOPLE, _MAX_NUMBERS = 1 << 20, 1 << 24
 _REACH, _PERIOD, _ROOM = 64, 32, 12
@@ -63,7 +63,7 @@ Steps = Generator[Exchange, Received, "Outcome"]
 
 @dataclass(frozen=True)
 class Plan:
-    """The public layout of a vertical federated regression, which all four parties of its secure computation know.
+    """The public layout of a linked regression, which all four parties of its secure computation know.
 
     Attributes:
         is_logistic: Whether the regression is logistic; else it is linear.
@@ -106,7 +106,7 @@ class PartyRound:
 
 @dataclass(frozen=True)
 class HolderInput:
-    """The private data that one organisation supplies to a vertical federated regression.
+    """The private data that one organisation supplies to a linked regression.
 
     Attributes:
         keys: Each record's normalised identifying fields, for each combination of fields by which people are matched.
@@ -178,7 +178,7 @@ class Party:
         self._period = _PERIOD
 
     def run(self) -> Steps:
-        """Run one party's side of the four-party secure computation of a vertical federated regression.
+        """Run one party's side of the four-party secure computation of a linked regression.
 
         The generator yields an `Exchange` with each step's outgoing messages, and is sent the incoming ones. It returns
         the messages that go into this party's update, and the coefficients if the regression is logistic.
@@ -394,7 +394,7 @@ class Party:
         received = yield exchange
         exchange.take(received)
         for holder, parts in own.items():
-            if self._me != holder:  # The holder does not know which of its people were linked.
+            if self._me != holder:  # The columns' holder skips this, as it does not know which people were linked.
                 brought = held_share(all_records[holder], holder)[:, orders[holder][places[holder]]]
                 parts[holder] = held_share(parts, holder) + brought
         return [received.digests[name] for name in sorted(exchange.names)], own

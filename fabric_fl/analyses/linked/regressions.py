@@ -1,4 +1,4 @@
-"""Fit a vertical federated logistic regression by BFGS, and check that it covers enough people to protect them.
+"""Fit a linked logistic regression by BFGS, and check that it covers enough people to protect them.
 
 The parties reveal sums of products of their columns. To keep these sums from disclosing individuals, each column needs
 enough linked people, and no 0/1 column may single out a small group.
@@ -27,9 +27,9 @@ Int64 = npt.NDArray[np.int64]
 
 MIN_PEOPLE = 1000
 PEOPLE_PER_SUM = 50
-"""The linked people required per sum of a holder's columns: with as many sums as people, it could solve for them."""
+"""The linked people required per revealed sum of a party's columns, so that it cannot solve for their values."""
 STEPS = 30
-_BFGS_TOLERANCE, _NEWTON_TOLERANCE = 0.005, 0.05  # standard errors
+_BFGS_TOLERANCE, _NEWTON_TOLERANCE = 0.005, 0.05  # step lengths, in standard errors
 _SEPARATION_REMEDY = "Leave out the column that separates the outcomes or has extreme values, or take its logarithm."
 
 
@@ -39,7 +39,7 @@ def sums_of(columns: int) -> int:
 
 
 def people_for(columns: int) -> int:
-    """Return how many people a vertical federated regression needs if one organisation contributes this many columns.
+    """Return how many people a linked regression needs if one organisation contributes this many columns.
 
     With too few people, the organisation could solve the revealed sums of products for individuals' values.
     """
@@ -47,7 +47,7 @@ def people_for(columns: int) -> int:
 
 
 def columns_with(people: int) -> int:
-    """Return how many columns one organisation may contribute to a vertical federated regression on this many people.
+    """Return how many columns one organisation may contribute to a linked regression on this many people.
 
     With too many columns, the organisation could solve the revealed sums of products for individuals' values.
     """
@@ -71,7 +71,7 @@ def singles_out(counts: Int64, least: int) -> bool:
         return True
     matrix = counts.astype(np.float64)
     inverse, _, _, kept = sweep(matrix, np.zeros(len(matrix)), 0.0)
-    # Otherwise no person has more than 1/least of the sum of squares of any combination of the columns.
+    # If both tests pass, no person has more than 1/least of the sum of squares of any combination of the columns.
     return not kept.all() or float(np.abs(inverse).sum()) > 1 / least
 
 

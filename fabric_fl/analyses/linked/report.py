@@ -1,4 +1,4 @@
-"""Compute the coefficients and results table of a vertical federated regression from its published sums.
+"""Compute the coefficients and results table of a linked regression from its published sums.
 
 The table also names the organisation that holds each column.
 """
@@ -40,7 +40,7 @@ class Layout:
     @classmethod
     def of(cls, design: LinkedDesign) -> Layout:
         """Return the names and shapes of the arrays in a linked linear or logistic regression's committed model."""
-        columns = len(design.owners)  # the constant instead of the target
+        columns = len(design.owners)  # `owners` includes the target, but the intercept takes its place.
         products = {"sums": (columns + 1, columns + 1)}
         if design.kind != LOGISTIC:
             return cls(products)
@@ -242,7 +242,7 @@ def _cell(design: LinkedDesign, factor: Factor) -> str:
     if factor.kind != "level" or column.name not in design.crossing.cuts:
         return cell(factor)
     cuts, place = design.crossing.cuts[column.name], cell(Factor(replace(column, flagged=False), "number"))
-    given = [f'({place}<>"")'] if column.flagged else []  # an empty cell counts as 0 there
+    given = [f'({place}<>"")'] if column.flagged else []  # A spreadsheet compares an empty cell as 0.
     low = [f"({place}>={cuts[factor.level - 1]})"] if factor.level else []
     high = [f"({place}<{cuts[factor.level]})"] if factor.level < len(cuts) else []
     return "*".join([*given, *low, *high])

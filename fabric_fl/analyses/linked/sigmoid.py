@@ -21,7 +21,7 @@ DIGITS = 50
 
 _PI = Decimal("3.14159265358979323846264338327950288419716939937510582097494459230781640628620899862803482534211706798")
 _LEAST = {False: Decimal("1e-7"), True: Decimal("1e-6")}
-_TURN = 48  # an angle counts 2^-48 of a turn
+_TURN = 48  # Angles are in units of 2^-48 of a full turn.
 _MASK = np.uint64((1 << _TURN) - 1)
 
 
@@ -98,7 +98,7 @@ def waves(angle: UInt64, half_period: int, bits: int, *, slope: bool, turned: bo
 def _circle(angle: UInt64) -> tuple[Float64, Float64]:
     """Return cosine and sine of fixed-point angles, by a Taylor series that gives the same bits on every machine."""
     t = (angle & _MASK).astype(np.float64) * 2.0**-_TURN
-    x = (t - np.rint(t)) * (math.pi / 2)  # a quarter of the angle: the series is short there
+    x = (t - np.rint(t)) * (math.pi / 2)  # a quarter of the angle, for which the Taylor series converges fast
     z = x * x
     c = np.full(len(x), 1.0 / math.factorial(16))
     for n in range(14, -1, -2):

@@ -1,4 +1,4 @@
-"""Read a vertical federated regression's design from its task, and list the arrays in each party's update."""
+"""Read a linked regression's design from its task, and list the arrays in each party's update."""
 
 from __future__ import annotations
 

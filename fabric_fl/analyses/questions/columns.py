@@ -45,7 +45,7 @@ _TIMES = """
 time days weeks months years followup follow survival duration futime tte pfs dfs zeit tage monate durée lenfol rectime
 survtime followed tenure
 """
-_LARGEST = 1e9  # of a plausible range
+_LARGEST = 1e9  # The ends of a plausible range must lie within plus or minus this.
 _LONGEST_LABEL = 80
 
 
@@ -177,7 +177,7 @@ class Columns:
             if not form.target or not self.keeps_reading:
                 raise
             kinds = {name: kind for name, kind in form.kinds.items() if name != form.target}
-            # The outcome cannot be of the kind that was chosen, or it is that of another table.
+            # Retry without the kind chosen for the outcome or, if none was chosen, with a guessed outcome.
             return self._drafted(replace(form, kinds=kinds, target=form.target if kinds != form.kinds else ""))
         if not draft.columns:
             why = "; ".join(f"{header}: {why}" for header, why in list(draft.left_out.items())[:5])
@@ -340,7 +340,6 @@ def guess_column(names: Sequence[str], likely: str, unlikely: str) -> str:
 
 
 def _is_age(name: str) -> bool:
-    """Return whether a column's name suggests that it holds a person's age."""
     return has_word(name, AGE) or same_measure(split_ending(name)[0], AGE)
 
 

@@ -17,9 +17,9 @@ from fabric_fl.data.schema import Column, Number
 
 SOON, OFTEN, ALONG, NEXT, WHO = KINDS = ("soon", "often", "along", "next", "who")
 COMPARING = (SOON, OFTEN)
-"""The kinds of question that are about one column."""
+"""The kinds of question that ask about the effect of one column, the exposure."""
 TIME, AGE = "time until then", "age"
-"""The columns that are counted between two dates."""
+"""The names of the two columns that can be derived as the time between two dates."""
 _SENTENCES = {
     SOON: "Does {about} affect the time to {target}?",
     OFTEN: "Does {about} affect how often {target} occurs?",
@@ -175,10 +175,10 @@ class QuestionForm:
         )
         chosen: dict[str, Any] = {name: form[name].strip() for name in texts if name in form}
         changed = {name for name, value in chosen.items() if value != getattr(shown, name)}
-        # A browser does not send the disabled tick of the column in question.
+        # The exposure's checkbox is disabled, so the browser does not send it.
         used = (*given.get("use", {}), *kinds, *filter(None, [shown.about])) if "columns" in form else self.used
-        is_taken = shown.about in (chosen.get("target"), chosen.get("time"))  # so another column is guessed
-        if shown.about and (is_taken or "about" in changed):  # The answer was about another column.
+        is_taken = shown.about in (chosen.get("target"), chosen.get("time"))  # It is now the outcome or the time.
+        if shown.about and (is_taken or "about" in changed):  # The answer on randomisation was for the old exposure.
             chosen["trial"] = ""
         return replace(
             self,

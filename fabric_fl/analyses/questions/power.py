@@ -17,8 +17,8 @@ from fabric_fl.data.schema import Category, Column, Number, YesNo
 from fabric_fl.ledger.display_names import in_words
 
 SITES = 3
-"""The estimates are for this many organisations like the analyst's."""
-_PER_COLUMN = 10  # outcomes
+"""The advice assumes this many organisations, each with a table like the analyst's."""
+_PER_COLUMN = 10  # records with the rarer outcome that each predictor needs
 
 
 def detectable(model: str, table: Table, about: str, adjusted: Sequence[str], label: str) -> str:
@@ -55,7 +55,7 @@ def detectable(model: str, table: Table, about: str, adjusted: Sequence[str], la
         )
     others = np.column_stack([np.zeros((len(table), 0)), *(_values(table, schema.column(name)) for name in numbers)])
     size = minimum_detectable_effect(model, outcomes, np.asarray(exposure, np.float64), others, table.by_group())
-    if not math.isfinite(size):  # the column follows from the others
+    if not math.isfinite(size):  # The exposure is collinear with the covariates.
         return ""
     together, locally = (_difference(model, size / math.sqrt(sites), outcomes, target) for sites in (SITES, 1))
     return (

@@ -103,5 +103,4 @@ class _ColumnSummary:
 
 
 def _count_and_percent(people: int, records: int) -> str:
-    """Format a count with its percentage of all records, such as "120 (35.0 %)"."""
     return f"{people:,} ({100 * people / records:.1f} %)"

@@ -73,7 +73,7 @@ class FederatedRegression(SharedRegression):
         """Return for each required column which records have no usable value."""
         missing = super().missing(table)
         if self.time is not None and self.kind == POISSON:
-            missing[self.time] = table.values[self.time] <= 0  # Nothing is counted in a person who was not observed.
+            missing[self.time] = table.values[self.time] <= 0  # A record without observation time is excluded.
         return missing
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:

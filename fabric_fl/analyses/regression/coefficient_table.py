@@ -154,7 +154,7 @@ def _crude_and_heterogeneity(study: SharedRegression, fit: Fit, index: int, row:
     """Return a row's crude (unadjusted) estimate, and the p-value of heterogeneity between organisations."""
     crude: dict[str, Any] = dict.fromkeys(("crude", "crude_low", "crude_high", "crude_p"))
     value, error = (float(numbers[index]) * row.term.per for numbers in fit.crude)
-    if value == value and error > 0 and index not in fit.why:  # noqa: PLR0124 - a number
+    if value == value and error > 0 and index not in fit.why:  # noqa: PLR0124 - false for NaN
         ends = [value, value - reach * error, value + reach * error]
         if study.kind != LINEAR:
             ends = [exponential(end) for end in ends]
@@ -397,7 +397,7 @@ def _diagnostic_notes(study: SharedRegression, fit: Fit, facts: dict[str, float]
         yield f"Do ratios stay the same over time? All together: {equals_p(facts['time_p'])}.{which}"
     elif study.kind == COX and _has_diagnostics(fit):
         yield "Whether ratios stay the same over time was not tested: the fit has opened all nine matrices."
-    if "auc" in facts and fit.known:  # No interval: around an AUC that is too high, it would often miss the true one.
+    if "auc" in facts and fit.known:  # This AUC is optimistic, so an interval would often miss the true one.
         yield (
             f"AUC within organisations = {facts['auc']:.3f}, on the records that the model was fitted to. For other "
             "people, it is likely to be lower."

@@ -119,7 +119,6 @@ class Contrasts:
         return Row(term, form)
 
     def _row_without_estimate(self, term: Term, why: str) -> Row:
-        """Return a results table row that has no estimate, only the reason why."""
         return Row(term, np.zeros(len(self._design)), why)
 
     def _add_products(self, form: Float64, parts: Parts, where: Subgroup | None) -> Iterator[str]:

@@ -61,7 +61,7 @@ def subgroup_column(study: SharedRegression) -> Column | None:
 def _timeline(study: SharedRegression) -> Timeline:
     """Return the candidate follow-up times at which a Cox regression's survival curves can be published."""
     time = study.terms.schema.column(study.time or "")
-    assert isinstance(time, Number)  # A Cox model has one.
+    assert isinstance(time, Number)  # Every Cox model has a numeric time column.
     return Timeline(study.terms, time, study.organisations)
 
 

@@ -207,7 +207,7 @@ def _efron_sums(
     at_risk = np.cumsum(risk)[last][place] - share * np.add.reduceat(risk[deaths], first)[place]
     sums = np.cumsum(weighed, axis=0)[last][place]
     sums -= share[:, np.newaxis] * np.add.reduceat(weighed[deaths], first, axis=0)[place]
-    entry = np.full(len(x), len(times))  # the latest death that a record has missed because it had not started
+    entry = np.full(len(x), len(times))  # index of the latest event time at or before each record's start
     if start is not None:
         entry = np.searchsorted(times, -start, side="left")
         late = np.column_stack([np.bincount(entry, part, len(times) + 1) for part in (risk, *weighed.T)])
@@ -218,7 +218,7 @@ def _efron_sums(
     hazards = np.add.reduceat(1 / at_risk, first)
     tied = np.add.reduceat(share / at_risk, first)
     later = np.cumsum(hazards[::-1])[::-1]  # from the earliest event time up to each one, inclusive
-    since = np.searchsorted(times, -time, side="left")  # the latest death that a record has lived to see
+    since = np.searchsorted(times, -time, side="left")  # index of the latest event time up to each record's stop
     exposure = np.append(later, 0.0)[since] - np.append(later, 0.0)[entry]
     exposure[deaths] -= tied[place]
     weight = risk * exposure

@@ -33,7 +33,7 @@ from fabric_fl.analyses.regression.newton import LikelihoodSums
 from fabric_fl.data.table import Table
 
 _MAX_LOGIT = 40.0  # bounds the search for an intercept if nearly all outcomes are the same
-_MAX_SUM = 2.0**55  # Larger sums are not sent: each of 32 organisations must be able to repeat the combined total.
+_MAX_SUM = 2.0**55  # Larger sums are not sent, so that the total of 32 organisations still fits the encoding.
 
 
 @dataclass(frozen=True)

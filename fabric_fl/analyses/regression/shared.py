@@ -48,11 +48,11 @@ from fabric_fl.data.values import Mask
 VERSION = 2
 """The oldest version of the options that this class reads. A release that changes a round's bytes adds a version."""
 STAGED = 4
-"""From this version on, a regression also adds totals in stages. Version 3 added crude ratios and checks."""
+"""The first version that collects further totals (`stages.py`). Version 3 added crude ratios and diagnostics."""
 NEWEST = 4
 """The version that new regressions get."""
 _MAX_MATRICES_BEFORE_TIME_TEST = 7
-"""The most matrices that a Cox model may have revealed before the proportional hazards test, which adds two."""
+"""The proportional hazards test reveals two more information matrices, so it is skipped after more than this."""
 COMMON = "common"
 
 
@@ -210,7 +210,6 @@ class SharedRegression(MultiRoundStudy):
 
     @property
     def _outcome_and_time_columns(self) -> tuple[str, ...]:
-        """Return the names of the outcome column, and of the time and start time columns if the regression has them."""
         return tuple(name for name in (self.target.name, self.time, self.start) if name)
 
     @cached_property

@@ -115,5 +115,4 @@ def symmetric(numbers: Float64, rows: int) -> Float64:
 
 
 def _split_by_sizes(numbers: Float64, sizes: Mapping[str, int]) -> dict[str, Float64]:
-    """Split a flat vector into consecutive named parts of the given sizes."""
     return dict(zip(sizes, np.split(numbers, np.cumsum([*sizes.values()], dtype=np.int64)), strict=False))

@@ -181,7 +181,7 @@ def _counterfactual(
     records = own.records
     places, changes = compared.changes(records.predictors, records.table, setting)
     changes = changes / own.scale[places]
-    if not records.is_informative:  # Everyone here has the same outcome, whatever the setting.
+    if not records.is_informative:  # All local records have one outcome, which is predicted at any exposure.
         return records.outcomes, np.zeros(len(changes)), places, changes
     mean, derivative = mean_and_weight(records.family, own.fitted.predicted + changes @ own.beta[places])
     return mean * unit, derivative * unit, places, changes

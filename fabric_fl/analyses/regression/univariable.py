@@ -168,5 +168,4 @@ class UnivariableModels:
 
 
 def _triangle_size(block: tuple[int, ...]) -> int:
-    """Return the number of entries in the upper triangle of a square matrix with one row per predictor."""
     return len(block) * (len(block) + 1) // 2

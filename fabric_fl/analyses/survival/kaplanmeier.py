@@ -129,7 +129,7 @@ def log_rank(counts: Counts) -> tuple[float, int]:
     """
     counts = counts[counts.any(axis=(1, 2))]
     excess, covariance, expected = observed_minus_expected(counts)
-    compared = np.flatnonzero(expected > 0)  # Other groups had left before the first event.
+    compared = np.flatnonzero(expected > 0)  # A group with no expected events cannot be compared.
     freedom = len(compared) - 1
     if freedom < 1:
         return 0.0, 0

@@ -148,7 +148,6 @@ class LifeTable(GroupedSurvival):
     rounds = 2
 
     def _read(self, options: Options) -> None:
-        """Read the life table's options: its version, the time column and the grouping column."""
         options.whole("v", VERSION, VERSION, VERSION)
         self._names = options.name("time"), options.name("by")
 
@@ -202,7 +201,7 @@ class LifeTable(GroupedSurvival):
         if not len(steps):
             return self.pack_update(shared_state, np.zeros(0, object))
         ends = self._ends(table)
-        # past the last step: still at risk
+        # Records that outlast the last step get an extra index, and count as at risk throughout.
         step = np.searchsorted(self.borders[steps + 1], self._times(table), side="left")
         indices = (group * (len(steps) + 1) + step) * 3 + np.where(step < len(steps), ends, 0)
         counts = np.bincount(indices, minlength=len(names) * (len(steps) + 1) * 3).reshape(len(names), -1)[:, :-2]
@@ -237,7 +236,7 @@ class LifeTable(GroupedSurvival):
         people = table.by_group()[died]
         latest = np.full(people.max(initial=-1) + 1, -1)
         np.maximum.at(latest, people, parts)
-        # Reversed, so that rounding keeps the last ones.
+        # Round cumulatively from the last interval backwards, the direction in which steps are chosen.
         counts = np.bincount(latest[latest >= 0], minlength=CELLS)[::-1]
         return round_series(counts.tolist(), f"{self.target.name} by {self.time.name}", self.chance)[::-1]
 
@@ -453,5 +452,6 @@ def _format_survival_row(curve: LifeCurve, times: Sequence[float]) -> tuple[str,
         zip(curve.end.tolist(), zip(curve.survival.tolist(), curve.watched.tolist(), strict=True), strict=True)
     )
     cells = ("{:.3f} ({:,})".format(*known[time]) if time in known else "" for time in times)
-    median = "not reached" if curve.median is None else f"{float(f'{curve.median:.3g}'):g}"  # Steps allow three digits.
+    # The steps justify only 3 digits.
+    median = "not reached" if curve.median is None else f"{float(f'{curve.median:.3g}'):g}"
     return (curve.group or "all", *cells, median)

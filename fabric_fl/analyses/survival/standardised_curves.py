@@ -111,7 +111,8 @@ class StandardisedCurves:
         risks = known["curves"][: settings * len(steps.ends)].reshape(settings, -1)
         if steps.horizon is None:
             return risks
-        at = steps.ends.index(steps.horizon)  # The other steps are rounded more coarsely, and must not cross this one.
+        # Clip the coarsely rounded other steps, so that the risk never falls here.
+        at = steps.ends.index(steps.horizon)
         return np.hstack([np.minimum(risks[:, :at], risks[:, [at]]), np.maximum(risks[:, at:], risks[:, [at]])])
 
     def comparison(self, known: Known) -> Comparison | None:

@@ -23,7 +23,7 @@ from fabric_fl.data.spec import DataSpec
 _IN_A_YEAR = {"day": 365.25, "d": 365.25, "week": 365.25 / 7, "month": 12.0, "year": 1.0}
 _POINTS = 56  # The grid has at most this many times within the observed follow-up,
 _SPARE = 8  # and this many later ones, for an analysis that is repeated after longer follow-up.
-_CONTRIBUTING = 0.9  # Curves end when organisations with less than this share of the people could go on.
+_CONTRIBUTING = 0.9  # Curves end once the organisations that still follow every group have less of the weight.
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,7 @@ class Timeline:
         """
         weight, some, many = reach
         goes_on = (weight >= _CONTRIBUTING * weight[0]) & are_enough(some, many)
-        if self._planned is not None and goes_on[self._planned]:  # Keep every organisation that reaches the plan's.
+        if self._planned is not None and goes_on[self._planned]:  # Lose no organisation that reaches the planned time.
             goes_on &= weight >= weight[self._planned]
         return max(int(np.argmin(np.append(goes_on, False))) - 1, 0)
 

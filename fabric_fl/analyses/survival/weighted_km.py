@@ -48,7 +48,6 @@ class WeightedCurves(GroupedSurvival):
     rounds = 4
 
     def _read(self, options: Options) -> None:
-        """Read the survival curves' options: version, time column and grouping column."""
         options.whole("v", VERSION, VERSION, VERSION)
         self._names = options.name("time"), options.name("by")
 

@@ -95,7 +95,6 @@ def _all_plan_clauses(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
 
 
 def _population_clause(plan: Plan) -> Iterator[str]:
-    """Yield a clause that names the plan's patient population, if it has one."""
     if plan.population is not None:
         yield f"the patients are: {plan.population.name}"
 

@@ -70,7 +70,7 @@ def _asks_the_same(task: Task, own: Analysis, other: Task) -> bool:
 
 def _corrects(later: Task, earlier: Task) -> bool:
     """Return whether two tasks count as one question: the later one replaces the other, and tests the same column."""
-    if later.sponsor != earlier.sponsor or earlier.id not in (later.data or ""):  # reading all terms is slow
+    if later.sponsor != earlier.sponsor or earlier.id not in (later.data or ""):  # Parsing every task's data is slow.
         return False
     new, old = analysis_in(later), analysis_in(earlier)
     return new is not None and old is not None and (new.plan.replaces, new.plan.about) == (earlier.id, old.plan.about)

@@ -331,7 +331,6 @@ def require_running(processes: Processes) -> None:
 
 
 def _local_model_loss(file: Path, task: TrainingTask, name: str, member: str, initial: ModelBlob) -> float:
-    """Train a model on one organisation's file only, and return its loss on the held-out records."""
     with closing(local_trainer(task.kind, file, HOLDOUT)) as trainer:
         return trainer.evaluate(task, train_local_model(trainer, task, name, member, initial, times=1))["loss"]
 
@@ -382,11 +381,9 @@ def wait_for_output(profile: Path, process: subprocess.Popen[str]) -> str:
 
 
 def _wait_for_json_output(profile: Path, process: subprocess.Popen[str]) -> dict[str, Any]:
-    """Wait for an organisation's process to end, and parse its output as JSON."""
     result: dict[str, Any] = json.loads(wait_for_output(profile, process))
     return result
 
 
 def _process_log_path(profile: Path) -> Path:
-    """Return the path of the log file for the process of the organisation whose folder is `profile`."""
     return profile.parent.parent / f"{profile.name}.log"

@@ -98,7 +98,6 @@ def _importing_from(folder: Path) -> Iterator[None]:
 
 
 def _wait_for_processes(processes: Processes) -> None:
-    """Wait for each clinic's process to end; raise `ExampleError` if one has failed."""
     for profile, process in processes.items():
         wait_for_output(profile, process)
 

@@ -1,6 +1,6 @@
 """What each error code means and what to do about it, read from the places in the source that raise it.
 
-A list of codes would say everything twice, and fall behind. The source is parsed and never imported, so the codes of
+There is no separate list of codes, which could go out of date. The source is parsed and never imported, so the codes of
 extras that are not installed are known too. These forms are understood:
 
     class TableError(…): code = "FL-…"            its docstring is the meaning, and its `remedy` the usual one
@@ -9,7 +9,7 @@ extras that are not installed are known too. These forms are understood:
     {"code": "FL-…", "remedy": remedy}
     NAME = "FL-…"                                 its docstring is the meaning; a second paragraph is the remedy
 
-If a function only passes its arguments on to an error, each call of it in the same file is a case.
+If a function only passes its arguments on to an error, the messages are read from its calls in the same file.
 """
 
 from __future__ import annotations
@@ -75,7 +75,6 @@ def explanation(code: str) -> Explanation:
 
 
 def _read_package_sources() -> list[str]:
-    """Return the text of every Python file in the packages that define error codes."""
     specs = filter(None, map(find_spec, _PACKAGES))
     folders = [Path(folder) for spec in specs for folder in spec.submodule_search_locations or ()]
     return [file.read_text("utf-8") for folder in folders for file in sorted(folder.rglob("*.py"))]
@@ -157,7 +156,6 @@ class _Module:
                 yield [given.get(each.id, each) if isinstance(each, ast.Name) else each for each in (message, remedy)]
 
     def _enclosing_function(self, name: ast.Name) -> ast.FunctionDef | ast.AsyncFunctionDef | None:
-        """Return the innermost function definition that contains an AST name node, or None."""
         around = [each for each in self._functions if each.lineno <= name.lineno <= (each.end_lineno or 0)]
         return max(around, key=lambda each: each.lineno, default=None)
 
@@ -187,7 +185,8 @@ class _Reader:
                     summary = " ".join((ast.get_docstring(node) or "").partition("\n\n")[0].split())
                     code, remedy = module.code(own.get("code")), module.sentence(own.get("remedy"))
                     defined = _Class(node.name, tuple(map(_identifier_of, node.bases)), summary, code, remedy)
-                    self._classes.setdefault(node.name, defined)  # Packages share a few names; the SDK comes first.
+                    # If packages share a class name, the SDK's class wins.
+                    self._classes.setdefault(node.name, defined)
                     if code:
                         self._with_code.append(defined)
 
@@ -294,11 +293,9 @@ def _assignments(node: ast.AST) -> Iterable[tuple[str, ast.expr]]:
 
 
 def _identifier_of(node: ast.expr) -> str:
-    """Return the identifier of an AST name or attribute node; "" for any other node."""
     return node.id if isinstance(node, ast.Name) else node.attr if isinstance(node, ast.Attribute) else ""
 
 
 def _append_if_new(texts: list[str], text: str) -> None:
-    """Append `text` to the list, unless it is empty or already in the list."""
     if text and text not in texts:
         texts.append(text)

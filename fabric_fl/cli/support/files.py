@@ -112,6 +112,5 @@ def new_file(path: Path) -> Iterator[Path]:
 
 
 def _reject_non_regular_file(target: Path) -> None:
-    """Raise `OSError` if `target` exists but is not a regular file, such as a folder or a device."""
     if target.exists() and not target.is_file():
         raise OSError("it is not a plain file")

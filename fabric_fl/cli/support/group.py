@@ -79,6 +79,5 @@ class Group(click.Group):
 
 
 def _singular_and_plural(name: str) -> Iterator[str]:
-    """Yield a command's name, and then the name with its final "s" added or removed."""
     yield name
     yield name.removesuffix("s") if name.endswith("s") else f"{name}s"

@@ -93,5 +93,4 @@ def _find_or_create_population(name: str, known: Sequence[Population]) -> Popula
 
 
 def _print_to_stderr(text: str) -> None:
-    """Print a line of text to stderr."""
     click.echo(text, err=True)

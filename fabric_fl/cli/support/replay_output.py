@@ -125,5 +125,4 @@ def _expired_rounds(replay: TaskReplay) -> list[int]:
 
 
 def _all_rounds_in_order(replay: TaskReplay) -> list[RoundReplay | UncommittedRound]:
-    """Return an audit's committed and uncommitted rounds together, sorted by number."""
     return sorted((*replay.rounds, *replay.uncommitted), key=lambda round_: round_.number)

@@ -131,7 +131,7 @@ class ConnectedOrganisation:
             return create_task(session.ledger, session.store, session.msp_id, ready)
         threading.Thread(target=self._create_when_counted, args=(draft,), name="counted", daemon=True).start()
         counting = Question(session.ledger, draft.spec["id"]).counts
-        assert counting is not None  # made just now
+        assert counting is not None  # `count_data` has created it.
         return counting
 
     def _create_when_counted(self, draft: TaskDraft) -> None:
@@ -152,7 +152,6 @@ class ConnectedOrganisation:
                 return
 
     def _record_creation_failure(self, task: str, error: FabricFLError | GatewayError) -> None:
-        """Log why a task could not be created, and keep the message for the web interface to show."""
         logger.warning("%s is not created: %s", task, error)
         self._failures[task] = f"{error.message}. {error.remedy}"
 

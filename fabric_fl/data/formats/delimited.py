@@ -221,7 +221,6 @@ class _Text:
             ) from None
 
     def _mark_if_multiline(self, row: Row) -> Row:
-        """Wrap a row in `Multiline` if one of its cells contains a line break."""
         text = "".join(map(str, row))
         return Multiline(row, self.separator) if "\n" in text or "\r" in text else row
 

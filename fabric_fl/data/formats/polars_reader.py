@@ -42,7 +42,7 @@ class TypedReader:
         self._text, self._width = text, width
         self._schema = {str(position): pl.String for position in range(width)}
         self._position = self._number = 0
-        self._unread = pl.DataFrame()  # Rows before the position that were in no block yet.
+        self._unread = pl.DataFrame()  # Rows that were parsed, but not yet returned in a block.
 
     def blocks(self, skipped: int, size: int) -> Iterator[RowBlock]:
         """Yield blocks of `size` rows, after the first `skipped` rows of the file."""
@@ -162,7 +162,6 @@ class _Cells(TypedCells):
 
     @cached_property
     def _texts(self) -> list[str]:
-        """The cells as a list of Python strings."""
         return self._column.series[self._rows].to_list()
 
     def __len__(self) -> int:
@@ -181,7 +180,8 @@ class _Cells(TypedCells):
     def has_mark(self) -> bool:
         """Return whether any cell contains a point or a comma."""
         numbers = self.numbers(".")
-        first = self._column.series[self._rows.start + int(np.argmax(numbers != np.rint(numbers)))]  # Saves a search.
+        # Try a likely cell first.
+        first = self._column.series[self._rows.start + int(np.argmax(numbers != np.rint(numbers)))]
         return "." in first or "," in first or bool(self._column.has_mark[self._rows].any())
 
     def words(self, among: Mask | None = None) -> tuple[list[str], npt.NDArray[np.intp]]:

@@ -176,12 +176,10 @@ def _missing_cell_to_none(_: Any) -> None:
 
 
 def _unchanged_cell(cell: Any) -> object:
-    """Return a cell as it is. This is the converter for types that need no conversion."""
     return cell
 
 
 def _numpy_scalar_to_python(cell: Any) -> object:
-    """Convert a NumPy scalar to the corresponding built-in Python value."""
     return cell.item()
 
 

@@ -48,7 +48,7 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection
     if path.stat().st_size > MAX_BYTES:
         raise _too_many_cells_error(path)
     try:
-        # An OLE file is opened first, because calamine recognises a password.
+        # Open a file that is no ZIP archive with calamine first, because it detects password protection.
         book = None if zipfile.is_zipfile(path) else calamine.load_workbook(path)
         styles = appearances(path, MAX_CELLS)
         book = book or calamine.load_workbook(path)
@@ -83,7 +83,7 @@ class _Sheet:
         head = list(islice(self._raw_rows(), HEAD_ROWS))
         first = (
             header_row(Layout("", head, self._raw_rows)) or 0
-        ) + 1  # a title or a header is neither filled nor hidden
+        ) + 1  # Merged and hidden cells are handled only below the header.
         end = sheet.end[0] + 1 if sheet.end is not None else 0
         hidden = {row for rows in seen.hidden_rows for row in range(max(rows.start, first), min(rows.stop, end))}
         self._marked = {

@@ -33,14 +33,14 @@ _FORMULA = re.compile(
     rb"<(?:[a-z]+:)?f\b(?:[^>]*/>|[^>]*>[^<]*</(?:[a-z]+:)?f>)\s*"
     rb"(?:<(?:[a-z]+:)?v\s*/>|<(?:[a-z]+:)?v>(0?)</(?:[a-z]+:)?v>)?\s*</(?:[a-z]+:)?c>"
 )
-"""A formula without a result, or with the result 0: its column and that 0. One that gives text may give none."""
+"""Matches a formula whose stored result is absent or 0, and captures its column and that 0. Skips text formulas."""
 _UNUSUAL = tuple(
     map(
         re.compile,
         (rb'<c (?!r="[A-Z]{1,3}[0-9]{1,7}"(?: s="|(?: t="\w+")?/?>))', rb'<row(?! r="|B)', rb"<c>", rb":c[ >]"),
     )
 )
-"""Patterns for rows and cells that differ from spreadsheets' usual XML, which has the reference and then the style."""
+"""Patterns for rows and cells that differ from the usual XML, in which the attribute `r` comes first, then `s`."""
 _COLUMN, _ROW_NUMBER = re.compile(rb'<c r="([A-Z]+)'), re.compile(rb'<c r="[A-Z]+([0-9]+)')
 _LAYOUT_TAG = re.compile(rb"<(col|mergeCell|row(?=[^>]*(?:hidden=.[1t]|ht=.0[\"']))) ([^>]*)>")
 _ATTRIBUTE = re.compile(r"(\w+)=[\"']([^\"']*)")
@@ -158,7 +158,7 @@ def _xlsx_appearances(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipI
     book, styles = elements("xl/workbook.xml"), elements("xl/styles.xml")
     units, struck = _units_of_styles(styles), _struck_styles(styles)
     targets = {each.get("Id"): each.get("Target", "") for _, each in elements("xl/_rels/workbook.xml.rels")}
-    # some programs write 0 for each formula, and ask the spreadsheet to calculate all of them
+    # Some programs store 0 as each formula's result, and ask the spreadsheet to recalculate on opening.
     zeros = any(attributes.get("fullCalcOnLoad") in _TRUE for _, attributes in book)
     sheets = {}
     for attributes in (attributes for tag, attributes in book if tag == "sheet"):

@@ -49,7 +49,7 @@ _COUNTED_RECORDS = 100_000  # Words are counted in this many records.
 _SHOWN_RECORDS = 3
 # A column holds dates if more than this share of its first distinct words are dates.
 _SAMPLED_WORDS, _DATE_SHARE = 200, 0.9
-_MAX_DATES = 20  # Pairs are offered from at most this many date columns.
+_MAX_DATES = 20  # Pairs of start and end dates are offered from at most this many date columns.
 _MAX_LEVELS = 6  # A summary has at most this many entries for levels.
 _DATE_AS_NUMBER = re.compile(r"[0-9]{5}|([0-9]{1,2}[./-])?(19|20)[0-9]{2}(-[0-9]{2})?")
 _ABOUT_FILE = {"decimal": "Which decimal mark does {} use?", "dates": "What comes first in the dates of {}?"}

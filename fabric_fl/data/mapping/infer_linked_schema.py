@@ -1,4 +1,4 @@
-"""Draft, from an organisation's table, its columns and personal identifiers for a vertical federated analysis.
+"""Draft, from an organisation's table, its columns and personal identifiers for a linked analysis.
 
 A person must review the draft.
 """
@@ -28,7 +28,7 @@ _GROWTH_FACTOR = 1.2  # The table may grow by this factor until the task begins.
 
 @dataclass(frozen=True)
 class PartDraft:
-    """A draft of the file that describes an organisation's columns for a linked analysis (vertical federated learning).
+    """A draft of the file that describes an organisation's columns for a linked analysis.
 
     A person must still review it.
 

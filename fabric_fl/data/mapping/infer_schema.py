@@ -692,7 +692,7 @@ def _with_hours(counts: Counter[object]) -> Counter[object]:
     """
     hours = {cell: length for cell in counts if (length := hours_in(cell)) is not None}
     if not any(length >= 24 or not isinstance(cell, str) for cell, length in hours.items()):
-        return counts  # these may be times of day
+        return counts
     converted = Counter[object]()
     for cell, count in counts.items():
         converted[Quantity(round(hours[cell], 2), "hours") if cell in hours else cell] += count
@@ -754,7 +754,6 @@ def _decimal_mark(columns: Sequence[_ColumnProfile]) -> str | None:
 
 
 def _are_consecutive_integers(numbers: Numbers) -> bool:
-    """Return whether the distinct numbers, once sorted, rise in steps of exactly 1, as row numbers do."""
     return all(later - earlier == 1 for earlier, later in pairwise(sorted(numbers)))
 
 

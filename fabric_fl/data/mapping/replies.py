@@ -105,7 +105,7 @@ def _without_reply(reading: ReadingOptions, reply: str) -> ReadingOptions:
     a missing value.
     """
     kind, _, key = reply.partition(".")
-    if kind == "words":  # empty replies stay, so that those of an earlier table do not return
+    if kind == "words":  # Keep empty entries, so that an earlier table's answers are not proposed again.
         yes, no, levels = {**reading.yes, key: []}, {**reading.no, key: []}, {**reading.levels, key: {}}
         return replace(reading, yes=yes, no=no, levels=levels)
     if kind == "missing":
@@ -148,7 +148,6 @@ def _with_sources(before: ReadingOptions, given: Mapping[str, Mapping[str, str]]
 
 
 def _values_as_lists(given: Mapping[str, str | Sequence[str]]) -> dict[str, list[str]]:
-    """Return a copy of a mapping in which each value, one word or several, is a list of words."""
     return {name: [words] if isinstance(words, str) else [*words] for name, words in given.items()}
 
 

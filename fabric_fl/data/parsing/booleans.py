@@ -69,7 +69,7 @@ class Meanings:
         For example, if the table's owner says that "dead" means yes, then "alive" means no. Return None if the owner's
         answers do not imply a meaning.
         """
-        # The owner's words are from another file, or misspelt.
+        # If the owner explained none of this column's words, the answers are for another file, or misspelt.
         if self.known and not self.known.keys() & self.said.keys():
             return None
         answers = {*self.known.values(), *self.said.values()}

@@ -86,7 +86,7 @@ def words_of(column: YesNo | Category, said: Mapping[str, int] | None = None) ->
         return known | dict(said or {})
     own = {folded(word): value for value, words in ((1, column.means_yes), (0, column.means_no)) for word in words}
     words = dict.fromkeys(YES, 1) | dict.fromkeys(NO, 0) | own
-    if said and any(map(is_code, said)):  # If 2 means yes, 1 no longer does.
+    if said and any(map(is_code, said)):  # The owner's codes replace the usual ones: if 2 means yes, 1 no longer does.
         words = {word: answer for word, answer in words.items() if not is_code(word)}
     return words | dict(said or {})
 
@@ -99,7 +99,7 @@ def missing_words(column: Column, everywhere: Iterable[str]) -> frozenset[str]:
         everywhere: Words that mean a missing value in every column of the table.
     """
     words = ERRORS | {"nan", *map(folded, (*everywhere, *column.missing))}
-    # In a category, these may be levels.
+    # "na", "n/a" and "null" may be levels of a category, so they mean missing only in other columns.
     return words if isinstance(column, Category) else words | {"na", "n/a", "null"}
 
 
@@ -116,10 +116,11 @@ class _CodeCache(dict[object, int]):
         self._missing = missing
 
     def __missing__(self, cell: object) -> int:
-        # a spreadsheet makes dates of words such as 1-2
+        # A date is invalid here: a spreadsheet has probably converted a level such as 1-2.
         code = _MISFIT if isinstance(cell, date | time | timedelta) else self._code_of_word(word_of(cell))
         if isinstance(cell, Quantity) and word_of(cell) not in self._words and isinstance(cell.number, float):
-            code = self[round(cell.number / 100, 12) if cell.unit == "%" else cell.number]  # the level may be 0.5
+            # "50%" may be the level 0.5.
+            code = self[round(cell.number / 100, 12) if cell.unit == "%" else cell.number]
         if len(self) < _CACHE_SIZE:
             self[cell] = code
         return code

@@ -17,7 +17,7 @@ from fabric_fl.data.words import folded, with_ascii_digits, without_zeros, word_
 
 DAY_FIRST, MONTH_FIRST = "day-first", "month-first"
 ORDERS = (DAY_FIRST, MONTH_FIRST)
-"""How 03/04/2020 is read; a file has one of them. With points the day is first, unless the owner says otherwise."""
+"""The two ways to read 03/04/2020. A file uses one. In 03.04.2020 the day is first, unless the owner says otherwise."""
 YEAR_FIRST = "year-first"
 """How 24-01-30 is read if neither of the other orders fits as well."""
 
@@ -220,7 +220,7 @@ class DateCells:
     def _elapsed_whole_units(self, first: Codes, last: Codes) -> Codes:
         """Return the whole years, months, weeks or days, by the column's unit, between dates coded as yyyymmdd."""
         if self._column.unit == "years":
-            return np.asarray((last - first) // 10_000)  # Completed years: month and day decide about the last one.
+            return np.asarray((last - first) // 10_000)  # Dropping the digits mmdd leaves the completed years.
         if self._column.unit == "months":
             months = (last // 10_000 - first // 10_000) * 12 + last // 100 % 100 - first // 100 % 100
             return np.asarray(months - (last % 100 < first % 100))
@@ -284,7 +284,6 @@ def _order_with_points(cells: Sequence[object]) -> str:
 
 
 def _strip_leading_weekday(word: str) -> str:
-    """Remove the name of a weekday from the start of a date's text, if there is one."""
     return word[match.end() :] if (match := _WEEKDAY.match(word)) else word
 
 
@@ -345,7 +344,6 @@ def _valid_date_code(year: str, month: str, day: str) -> int:
 
 
 def _date_to_yyyymmdd(day: date) -> int:
-    """Return a date as an integer, such as 20240130 for 30 January 2024."""
     plain = day.date() if isinstance(day, datetime) else day
     return plain.year * 10_000 + plain.month * 100 + plain.day
 

@@ -96,7 +96,7 @@ class HeaderFinder:
         chosen = {wanted for said in options.columns.values() for wanted in mapping_targets(said)}
         for column in schema.file_columns:
             if {f"{column.name}.{SINCE}", f"{column.name}.{UNTIL}"} <= chosen and column.name not in chosen:
-                for known in self._names.values():  # the owner's two dates count, not a header with the column's name
+                for known in self._names.values():  # The owner's two dates override a header with the column's name.
                     known.pop((column.name, VALUE), None)
 
     def _register_header(self, header: str, column: str, role: str, unit: str | None = None) -> None:
@@ -195,7 +195,7 @@ class HeaderFinder:
         else:
             unit, other = unit_of_header(header, column)
         self._register_header(header, column.name, VALUE, unit)
-        if other is not None:  # The schema's author may have meant an alias as it is.
+        if other is not None:  # The unit in an alias is uncertain: the schema's author may intend no conversion.
             self._other_units[heading(header), column.name] = other._replace(is_certain=False) if is_alias else other
 
 
@@ -421,5 +421,4 @@ def headed_layout(layouts: Sequence[Layout]) -> tuple[Layout, int]:
 
 
 def _non_empty_cells(row: Row) -> list[object]:
-    """Return the cells of a row that are not empty or blank."""
     return [cell for cell in row if word_of(cell)]

@@ -105,7 +105,7 @@ def _units_among(header: str, own: str) -> Iterator[str]:
                     yield text
             elif length > 1 or is_plain_unit(text) or is_currency(text) or (start and (is_last or len(text) > 2)):
                 yield text
-                return  # Its single words are no further units.
+                return  # Do not also try the single words of this unit.
 
 
 def _dimension_and_scale(unit: str) -> tuple[str, Fraction] | None:
@@ -136,5 +136,4 @@ def _are_same_unit(written: str, unit: str) -> bool:
 
 
 def _normalise_without_spaces(text: str) -> str:
-    """Normalise a text as headers are for comparison, and remove its spaces."""
     return heading(text).replace(" ", "")

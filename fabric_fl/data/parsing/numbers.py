@@ -50,7 +50,7 @@ def _number_pattern(mark: str, other: str) -> re.Pattern[str]:
 _PLAIN = re.compile(r"-?[0-9]{1,30}(\.(?:[0-9]{1,2}|[0-9]{4,30}))?")
 _GROUPED = {
     mark: re.compile(rf"[+-]?[1-9][0-9]{{0,2}}{re.escape(mark)}[0-9]{{3}}") for mark in MARKS
-}  # a thousand or more, or three decimals
+}  # Matches 1,234 or 1.234, in which the mark may separate thousands or decimals.
 _SCIENTIFIC = re.compile(r"(?<![0-9.,])([0-9])[.,]([0-9]+e[+-]?[0-9]{1,3})(?![0-9])")
 """Scientific notation as programs write it: 1.38E+02 is 138, even in a file with decimal commas."""
 _UNIT = re.compile(r"[^\W\d_][^ ]*|[%‰°€$£][^ ]*")  # Text that looks like a unit.
@@ -299,7 +299,7 @@ class NumberCells:
         amount, currency = split_currency(word)
         parts = _match_number(
             minus_first(amount) if self._low < 0 else amount, mark
-        )  # Elsewhere it may mean something else.
+        )  # A trailing minus or brackets mean a negative number only if the column allows one.
         if parts is None or (currency and parts["after"]):
             return None
         named = currency or (parts["after"] or "").strip()
@@ -369,7 +369,6 @@ class NumberCells:
         return bool(len(values)) and bool(np.mean((values >= self._low) & (values <= self._high)) >= 0.95)
 
     def _is_outside_plausible_range(self, value: int) -> bool:
-        """Return whether a fixed-point value is below the schema's `low` or above its `high` for this column."""
         return not self._low <= value <= self._high
 
     def _parse_plain_numbers(self, texts: Sequence[str], mark: str) -> Floats | None:
@@ -420,7 +419,7 @@ class NumberCells:
             if error.max() <= _TOLERANCE and rounded.min() >= self._low and rounded.max() <= self._high:
                 return Block(rounded.astype(self._type))
             given = ~np.isnan(numbers)
-            # where floating point may have moved a value across the middle between two steps
+            # Find the values so close to a rounding boundary that floating point may have rounded them wrongly.
             unsure = np.abs(error - 0.5) <= (np.abs(scaled) + abs(self._offset)) * 2.0**-49
             outside: Mask = given & ~((rounded >= self._low) & (rounded <= self._high))
         misfits: Mask | None = None
@@ -541,7 +540,7 @@ def _decimal_from_match(parts: re.Match[str]) -> Decimal:
 
 def number_in(word: str, mark: str) -> Decimal | None:
     """Parse a cell's normalised text with the decimal mark `mark`; return None if it is not a number or has a unit."""
-    # The common case. Three digits after the mark may be a group, and are not matched.
+    # The common case. It excludes 1.234, whose point may be a thousands separator.
     if plain := _PLAIN.fullmatch(word):
         return Decimal(word) if mark == POINT or plain[1] is None else None
     parts = _match_number(minus_first(word), mark)

@@ -51,7 +51,7 @@ class Qualifiers:
             *(position for position in header.unused if _column_is_mostly_numeric(records, position)),
         }
         watched = {*header.unused} - self._numeric - {*unit_columns(row, records).values()} if self._read else ()
-        self._measures = {  # These begin with a unit that is not a currency.
+        self._measures = {  # Positions of the unused columns whose first cells have a unit that is not a currency.
             position
             for position in watched
             for word in {word_of(record[position]) for record in records if position < len(record)}

@@ -42,7 +42,7 @@ in inches | inch
 µg/l ug/l mcg/l |
 µg/dl ug/dl mcg/dl |
 """
-"""A line for each unit: its usual name and the spellings that can end a header, then those that need brackets."""
+"""One unit per line: its usual name and the spellings that can end a header; after `|`, those that need brackets."""
 _LINES = [[part.split() for part in line.split("|")] for line in _SPELLINGS.strip().splitlines()]
 _NAMES = {heading(word): heading(plain[0]) for plain, others in _LINES for word in (*plain, *others)}
 _PLAIN = frozenset(heading(word) for plain, _ in _LINES for word in plain) - {"in"}

@@ -45,7 +45,7 @@ def code_questions(
         if ("." not in code or column.decimals) and (steps := steps_of(code)) is not None and steps in numbers
     }
     for steps, code in sorted(codes.items()):
-        # Other codes do not show the range of the real values, unless they are shorter than this one.
+        # Compare the code with the real values: ignore other suspected codes, unless they are shorter than this one.
         is_other = ~np.isin(numbers, [each for each in codes if len(codes[each]) >= len(code) or each == steps])
         count = int(counts[numbers == steps][0])
         if code not in answered and _looks_like_missing_code(code, steps, count, numbers[is_other], counts[is_other]):

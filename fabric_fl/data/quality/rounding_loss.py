@@ -15,7 +15,7 @@ from fabric_fl.data.values import missing_in
 _SAMPLE_SIZE = 20_000
 _MIN_CHANGED_SHARE = 0.05  # If a smaller share of the values changes, these are only a few odd cells.
 _MIN_QUARTILE_STEPS = 3  # With fewer steps between adjacent quartiles, rounding makes many values equal.
-# This many steps across the interquartile range suffice, as a unit conversion gives endless decimals.
+# A unit conversion gives endless decimals, so this many steps across the interquartile range count as enough.
 _ENOUGH_STEPS = 100
 
 

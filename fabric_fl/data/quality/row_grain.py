@@ -39,7 +39,7 @@ _STOPS = re.compile(r"(t|time|interval|period)? ?(stop|end|ende|to|bis)( time| d
 _SAMPLED_ROWS = 400  # This many rows decide whether a table has counts or periods.
 _MAX_SPARSITY = 50  # A table of counts has at least one in this many of all possible combinations.
 _MAX_COMPARED_ROWS = 4_000_000  # Duplicates are searched for among this many rows.
-# This many distinct rows are not repeated by chance: in the same order, or all equally often.
+# Chance does not repeat a run of `_MIN_RUN` rows, or `_MIN_DISTINCT` distinct rows all equally often.
 _MIN_RUN, _MIN_DISTINCT = 10, 20
 
 T = TypeVar("T")
@@ -155,7 +155,7 @@ class RowGrain:
         """Find, from the first records, a column of frequencies and the start and stop columns of time periods."""
         self._count = count_column(self._row, records, self._answers.get(ROWS))
         if ROWS not in self._answers and self._count is not None and self._read.get(self._count) == self._schema.target:
-            self._count = None  # the counts are what is analysed
+            self._count = None  # This column is the outcome, not a frequency.
         names = [heading(str(cell)) for cell in self._row]
         start, stop = (
             next((at for at, name in enumerate(names) if end.fullmatch(name)), None) for end in (_STARTS, _STOPS)
@@ -246,14 +246,14 @@ class RowGrain:
         hashes = np.concatenate(self._hashes or [np.zeros(0, np.int64)])
         if answer == "include" or np.diff(np.sort(hashes)).all():
             return table
-        for values in table.values.values():  # Python gives -1 and -2 the same hash
+        for values in table.values.values():  # Mix in the values, because Python gives -1 and -2 the same hash.
             hashes = hashes * 1_000_003 + values[: len(hashes)]
         _, firsts, kinds, sizes = np.unique(hashes, return_index=True, return_inverse=True, return_counts=True)
         times = int(np.gcd.reduce(sizes))
         order = np.argsort(kinds, kind="stable")
         rank = np.empty(len(kinds), np.int64)  # how many equal rows come before each row
         rank[order] = np.arange(len(kinds)) - np.repeat(np.cumsum(sizes) - sizes, sizes)
-        # if the whole table is there twice, records that are equal by chance stay
+        # If the whole table is repeated, keep one complete copy, including its records that are equal by chance.
         is_copy = rank >= (sizes[kinds] // times if times > 1 else 1)
         copies = int(is_copy.sum())
         if answer == "exclude" and copies:

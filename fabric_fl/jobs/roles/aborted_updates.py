@@ -21,9 +21,8 @@ def aborted_updates(context: JobContext, round_: Round) -> list[list[UpdateInput
         return []
     numbers = range(context.models.record(round_.j - 1).round + 1, round_.number)
     runs = (context.ledger.round(context.task.id, number) for number in numbers)
-    return [
-        list(_fetch_round_updates(context, run)) for run in runs if run.set
-    ]  # files are handed over only once a run is sealed
+    # Trainers release their files only after a round has stopped accepting updates (`run.set`).
+    return [list(_fetch_round_updates(context, run)) for run in runs if run.set]
 
 
 def _fetch_round_updates(context: JobContext, run: Round) -> Iterator[UpdateInput]:

@@ -79,5 +79,5 @@ class DivergenceCheck:
             return
         try:
             self._context.ledger.cancel_task(self._context.task.id)
-        except LedgerRefused as refusal:  # such as a sponsor whose certificate is not a coordinator's
+        except LedgerRefused as refusal:  # for example, the creator's certificate lacks the coordinator role
             logger.warning("%s cannot ask for the end of %s: %s", self._context.msp_id, self._context.task.id, refusal)

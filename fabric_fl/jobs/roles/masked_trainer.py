@@ -68,9 +68,9 @@ class MaskedRole:
         self._publisher = publisher
         self._train = train
         self._scaffold = scaffold
-        self._trained: dict[int, TrainResult] = {}  # by j: what was trained to learn this organisation's weight
+        self._trained: dict[int, TrainResult] = {}  # by model number: results of training early to count the examples
         self._has_warned = False
-        self._compared: str | None = None  # the newest study when the table was last compared with earlier ones
+        self._compared: str | None = None  # the newest earlier analysis when the table was last compared
         self._masking: MaskingEntry | None = None  # cached once the group's keys are verified
 
     def join(self, status: TaskStatus) -> None:
@@ -230,10 +230,11 @@ class MaskedRole:
         masking = self.members()
         if masking is None:
             return False
-        with context.journal.locked():  # another process on the same folder finds what this one has masked
+        with context.journal.locked():  # Another process on this folder must reuse this update, not mask a second one.
             opened = self.opened(round_.number)
             entry = context.journal.update(round_.number)
-            if entry is None or entry.opened != opened:  # or of a round that a restored ledger forgot
+            # `opened` differs if the ledger was restored and repeats the round.
+            if entry is None or entry.opened != opened:
                 entry = self._mask_and_journal_update(round_, masking, opened)
         self._publisher.sync()
         if context.spending is not None:
@@ -334,7 +335,6 @@ class MaskedRole:
             )
 
     def _join_records(self) -> dict[str, Masking]:
-        """Return the ledger's record of each member that has joined the masked task, by MSP ID."""
         records = self._context.ledger.records(Masking, {"task": self._context.task.id})
         return {record.participant: record for record in records}
 
@@ -436,7 +436,8 @@ class MaskedRole:
         budget on the ledger a second time.
         """
         context, lost = self._context, False
-        for number in range(round_.number - 1, round_.j - 1, -1):  # none, unless there were rounds without a model
+        # Look back through the rounds that may have been aborted for this model.
+        for number in range(round_.number - 1, round_.j - 1, -1):
             run = context.ledger.round(context.task.id, number)
             if run.base != round_.base or (context.task.bits and run.j != round_.j):  # Each model has its own scale.
                 break
@@ -454,9 +455,8 @@ class MaskedRole:
                 return kept
         kept = self._journalled_update(round_.number, round_)
         if kept is None and lost and context.task.privacy is not None:
-            context.ledger.pay_again(
-                context.task.id, round_.number
-            )  # a second noisy update spends privacy budget again
+            # A second noisy update spends privacy budget again.
+            context.ledger.pay_again(context.task.id, round_.number)
         return kept
 
     def _journalled_update(self, number: int, round_: Round) -> _EarlierUpdate | None:

@@ -66,7 +66,7 @@ class ModelPublisher:
             if digest in written or _digest_of(path) == digest:
                 context.store.keep(path, digest, path.lstat().st_size, priority)
                 self._unsynced.append(digest)
-            else:  # another model than was committed: a dissent, or an attempt
+            else:  # This validator computed a different model from the committed one.
                 path.unlink()
         self._context.done("published", record.round)
 
@@ -102,6 +102,5 @@ class ModelPublisher:
 
 
 def _digest_of(path: Path) -> str:
-    """Return the SHA-256 of a file, in hex."""
     with open_blob(path, path.lstat().st_size) as file:
         return file_digest(file)

@@ -151,7 +151,6 @@ class Scorer:
         return self._examples
 
     def _holdout_metrics(self, model: ModelBlob) -> dict[str, float]:
-        """Evaluate a model on this organisation's held-out records, and return the validated metrics."""
         return evaluate_and_validate(self._context.trainer, self._training, model)
 
     def _fetch_included_updates(self, model: Model) -> tuple[Row, ...]:

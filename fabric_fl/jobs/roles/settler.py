@@ -117,7 +117,8 @@ class SettlerRole:
         entry = self._context.journal.scores(round_.number, attestation.attempt)
         if entry is None:  # the journal was lost; the others vote to settle without these scores
             return None
-        if not set(entry.scores) <= set(round_.included or ()):  # outvoted: a scored update was not included
+        # This validator was outvoted: it scored an update that was excluded.
+        if not set(entry.scores) <= set(round_.included or ()):
             return None
         new = {} if entry.new is None else {"new": entry.new}
         return {"nonce": entry.nonce, "scores": entry.scores, "metrics": entry.metrics, **new}

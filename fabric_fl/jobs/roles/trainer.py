@@ -45,7 +45,7 @@ _TRIAL_MODELS = 2
 class CustomRole(Protocol):
     """The interface of a protocol that a trainer runs instead of ordinary local training, for some kinds of model.
 
-    For example, each party in vertical federated learning exchanges messages with the other parties.
+    For example, each party in a linked analysis exchanges messages with the other parties.
 
     Attributes:
         fault: The error that prevents the task from having a result; None if there is none.
@@ -147,14 +147,14 @@ class TrainerRole:
         """How many ledger transactions, by contract function name, this trainer waits for before its next step.
 
         The job uses these numbers to decide when to wake up. The mapping is empty unless the task's kind of model
-        replaces ordinary training with its own protocol (a `CustomRole`), as vertical federated learning does.
+        replaces ordinary training with its own protocol (a `CustomRole`), as a linked analysis does.
         """
         return {} if self._custom is None else self._custom.awaited
 
     def require_result(self) -> None:
         """Raise the error that prevented the task from producing a result, if one was recorded.
 
-        Only protocols that replace ordinary training (`CustomRole`), such as vertical federated learning, record one.
+        Only protocols that replace ordinary training (`CustomRole`), such as that of a linked analysis, record one.
 
         Raises:
             FabricFLError: The reason why there is no result.
@@ -484,7 +484,6 @@ def _scaffold(context: JobContext) -> Scaffold | None:
 
 
 def _inherit_own_layers(context: JobContext) -> None:
-    """Copy the organisation's personalised layers from the earlier task whose model this task starts from, if any."""
     if context.task.own is not None and (source := _source_among(context, tasks_with_own_layers(context.private))):
         inherit_own_layers(context.task, context.models.read(0), *source, context.private)
 

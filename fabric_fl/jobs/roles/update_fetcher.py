@@ -18,7 +18,7 @@ from pathlib import Path
 from fabric_fl.aggregation import AggregationError, AggregationResult, AggregationWorker, RoundInputs, UpdateInput
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
 
-_MAX_CONCURRENT_FETCHES = 4  # stores that are waited for
+_MAX_CONCURRENT_FETCHES = 4
 _HANDOVER_WAIT_S = 0.3
 """Seconds to wait for an update whose digest is on the ledger: its author is about to put it into its store."""
 
@@ -37,7 +37,7 @@ class UpdateFetcher:
     def __init__(self, reader: BlobReader, worker: AggregationWorker) -> None:
         self._reader = reader
         self._worker = worker
-        self._wrong: set[str] = set()  # digests under which a directory held something else
+        self._wrong: set[str] = set()  # digests for which a local directory held the wrong content
         self._coming: dict[tuple[str, str], Future[UpdateInput | None]] = {}  # by participant and digest
         self._free = threading.Semaphore(_MAX_CONCURRENT_FETCHES)
         self.fetching = False
@@ -76,7 +76,7 @@ class UpdateFetcher:
         self._forget_failed()
         for update in updates:
             if (update.participant, update.digest) in self._coming:
-                continue  # the sum would read, hash and write a second time what is nearly here
+                continue  # It is being downloaded, so the aggregation need not copy it too.
             path = self._reader.held(update.digest, update.size)
             if path is not None:
                 arrived[update.participant] = self._with_verified_path(update, path)
@@ -92,7 +92,7 @@ class UpdateFetcher:
                 self._coming[key] = self._start_fetch(update, tuple(sources(update.participant)))
         wait([self._coming[key] for key in wanted], timeout=wait_s)
         for key in [key for key, fetch in self._coming.items() if fetch.done() and key not in wanted]:
-            del self._coming[key]  # it came too late for its round
+            del self._coming[key]  # The download finished too late for its round.
         self.fetching = False
         for key in wanted:
             if not self._coming[key].done():
@@ -138,7 +138,7 @@ class UpdateFetcher:
             with self._free:
                 try:
                     coming.set_result(self._fetch(update, sources))
-                except BaseException as error:  # noqa: BLE001 -- raised again by who gathers
+                except BaseException as error:  # noqa: BLE001 -- `gather` raises it again
                     coming.set_exception(error)
 
         threading.Thread(target=run, name="intake", daemon=True).start()

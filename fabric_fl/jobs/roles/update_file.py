@@ -28,10 +28,10 @@ def hand_over(context: JobContext, number: int, digest: str) -> bool:
             context.spending.save()
         if context.task.masking is not None:
             context.journal.keep_masked(number)
-        context.store.adopt(path, digest, durable=False)  # the others wait for it, and the journal had it on the disk
+        context.store.adopt(path, digest, durable=False)  # Others are waiting, so publish first and sync afterwards.
         context.store.sync([digest])
         context.done("published", number)
-    context.journal.forget_blob(number)  # only the update that the ledger names ever leaves the folder
+    context.journal.forget_blob(number)  # Only the update that the ledger names may leave the folder.
     return named
 
 

@@ -1,7 +1,7 @@
 """A validator's steps in a round: aggregate and score the updates, sign the result, and commit it on a quorum.
 
-When its patience has run out a validator votes, so that a silent organisation cannot block a round. A vote to close
-excludes what is missing or decides a disagreement. A vote to abort has the round repeated.
+When it has waited long enough (see `Patience`), a validator votes, so that a silent organisation cannot block a round.
+A vote to close excludes what is missing or decides a disagreement. A vote to abort has the round repeated.
 """
 
 from __future__ import annotations
@@ -123,7 +123,7 @@ class ValidatorRole:
         self._looked = time.monotonic()  # the last check of whether awaited organisations are active
         self._round = 0
         self._computed: dict[tuple[int, int], Computation] = {}
-        self._invalid: Mapping[str, str] = {}  # the codes of a round in which no update is valid
+        self._invalid: Mapping[str, str] = {}  # the rejection codes of a round without a valid update
         self._unfetched: frozenset[str] = frozenset()  # the trainers whose updates were not here at the last look
         self._awaits_updates = False
         self._publisher = publisher
@@ -140,9 +140,8 @@ class ValidatorRole:
         me, round_ = self._context.msp_id, status.round
         self.turn_in_s, self.defer_s = math.inf, 0.0
         self.lacking = self.unpublished = ()
-        unsettled = (
-            committed.round for committed in status.unsettled
-        )  # whose validators may have been voted out since
+        # This organisation may have validated an unsettled round, and have been voted out as a validator since.
+        unsettled = (committed.round for committed in status.unsettled)
         if me in status.task.validators or any(me in open_round.validators for open_round in (round_, *unsettled)):
             self._publisher.publish(status.head.j)
             self._finish_overtaken_round(status)
@@ -157,7 +156,7 @@ class ValidatorRole:
             return False
         if status.ending and not status.submitted:  # nobody's work is lost, so no votes are needed
             return self._send_abort_transaction(round_)
-        if round_.status == WAITING:  # for its trainers, for as long as they need
+        if round_.status == WAITING:  # The round waits for its trainers without a time limit.
             return False
         if round_.status == OPEN:
             return self._act_on_open_round(status)
@@ -190,8 +189,9 @@ class ValidatorRole:
 
     def _recompute(self, round_: Round, status: TaskStatus) -> Computation | None:
         """Return the aggregation of a committed round's updates; None if one of them can no longer be read."""
-        self._publisher.publish(round_.j - 1)  # what this round started from, perhaps in no other store any more
-        self._context.models.layout(status.head.j)  # past the horizon there are no models to learn it from
+        self._publisher.publish(round_.j - 1)  # The round's base model may be in no other store any more.
+        # Cache the layout from the newest model, because old ones get deleted.
+        self._context.models.layout(status.head.j)
         submitted = self._context.ledger.updates(self._context.task.id, round_.number)
         reveals = {
             update.participant: Revealed(reveal.digest, reveal.size, reveal.num_examples)
@@ -204,7 +204,8 @@ class ValidatorRole:
         if len(updates) < len(candidates):
             return None
         known = self._computed.get((round_.number, round_.attempt))
-        if known is None or not known.is_of(candidates):  # a sum without what has arrived since would be a dissent
+        # A result without the updates that arrived later would disagree.
+        if known is None or not known.is_of(candidates):
             known = self._aggregate_updates(round_, updates)
         return known
 
@@ -260,12 +261,13 @@ class ValidatorRole:
             mine = None
         computation = self._computed.get((round_.number, round_.attempt)) or self._gather_and_aggregate(status)
         if computation is None and self._awaits_stores(round_):
-            self.turn_in_s = 0.0  # it has waited for them, and goes on as soon as they are here
+            self.turn_in_s = 0.0  # Call again at once, because fetching already waits for the downloads.
             return False
         if computation is None or self._has_too_few_updates(round_, computation.result):
             refused = self._invalid if computation is None else computation.result.invalid
             self.refusals = refusals(round_.number, refused)
-            # A rejected trainer that was moved back before and is still selected cannot be replaced, so wait.
+            # Abort at once only if the next round can replace the rejected trainers. One that already has the lowest
+            # priority (`moved`) and was still selected has no replacement.
             fresh = bool(refused) and not any(participant in round_.moved for participant in refused)
             waited = fresh or self._patience.has_run_out(self._unfetched, round_.number, round_.attempt, "hopeless")
             if not waited or self._awaits_updates or (not round_.selected and self._is_vote_futile(round_)):
@@ -290,7 +292,7 @@ class ValidatorRole:
         round_ = status.round
         self._invalid, self._awaits_updates = {}, False
         candidates = round_.included or round_.set or ()
-        if not candidates:  # nobody was there to be selected
+        if not candidates:  # no trainer was available for selection
             return None
         complete = set(candidates) <= set(status.reveals)
         updates = self._gather_updates(round_, candidates, status.reveals, copying=complete, wait_s=_FETCH_WAIT_S)
@@ -516,7 +518,6 @@ class ValidatorRole:
         return len(_voters(status, ABORT)) >= status.round.q and self._send_abort_transaction(status.round)
 
     def _send_abort_transaction(self, round_: Round) -> bool:
-        """Send the transaction that aborts a round without a new model, report the step, and return True."""
         self._context.ledger.abort(round_.task, round_.number)
         self._context.done("aborted", round_.number)
         return True
@@ -550,13 +551,11 @@ def stage_of(status: TaskStatus, msp_id: str) -> tuple[bool, bool]:
 
 
 def _unattested(status: TaskStatus) -> frozenset[str]:
-    """Return the MSP IDs of the validators that have not attested the current attempt of the round."""
     attested = current_attestations(status.round, status.attestations)
     return frozenset(status.round.validators) - {attestation.organisation for attestation in attested}
 
 
 def _evict_from_page_cache(store: BlobStore, digests: Iterable[str]) -> None:
-    """Let the operating system drop the blob store's files with these digests from its page cache."""
     for digest in digests:
         store.release(digest)
 

@@ -56,7 +56,6 @@ def _is_data_frame(values: Any) -> bool:
 
 
 def _named_columns(frame: Any) -> Iterable[tuple[Any, Any]]:
-    """Return the (name, column) pairs of a pandas or polars DataFrame."""
     return frame.items() if hasattr(frame, "items") else zip(frame.columns, frame.iter_columns(), strict=True)
 
 
@@ -75,7 +74,7 @@ def _as_numeric_column(values: Array) -> Array | None:
         else:
             return None
     column = np.array(numbers)
-    return column if column.dtype.kind in "fiub" else column.astype(np.float64)  # of whole numbers beyond 64 bits
+    return column if column.dtype.kind in "fiub" else column.astype(np.float64)  # for integers beyond 64 bits
 
 
 def _reject_columns(what: str, why: str, columns: list[str], code: str) -> None:

@@ -200,7 +200,6 @@ def _array_or_rows(values: Any, what: str) -> Any:
 
 
 def _count_non_finite_rows(part: Array) -> int:
-    """Return how many rows of an array contain NaN or infinity."""
     finite = np.isfinite(part)
     return 0 if finite.all() else int(np.count_nonzero(~finite.reshape(len(part), -1).all(axis=1)))
 

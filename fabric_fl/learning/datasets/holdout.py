@@ -31,7 +31,7 @@ _TOGETHER = (
     f"Equal records stay together, because an earlier version may have held them out. To change that, {_REMEDY}"
 )
 _EARLIER_WORK = (".holdouts", "*/horizon.json", "*/masking.json", "*/*/update.json", "*/*/scores-*.json")
-"""What a private folder has once its organisation has used its data in a task."""
+"""Files whose presence in a private folder shows that the organisation has used its data in a task."""
 
 
 class HoldoutMemory:
@@ -193,7 +193,7 @@ def _has_many_duplicates(whole: Hashes, features: Hashes) -> bool:
     """
     _, first, counts = np.unique(whole, return_index=True, return_counts=True)
     pairs = float(np.square(counts, dtype=np.float64).sum())
-    # Large groups leave so few independent draws that the share is off by more than 5 points in 100.
+    # Large groups of duplicates leave so few independent draws that the fraction is off by over 5 percentage points.
     if pairs >= 10 * len(whole) and len(whole) ** 2 < 50 * pairs:
         return True
     # Copies have the same label. Equal features with different labels are different people.

@@ -13,7 +13,7 @@ from fabric_fl.learning.errors import DataError
 
 MAX_CHUNK_ROWS = 8192
 """Maximum number of examples in one chunk."""
-_CHUNK_BYTES = 1 << 28  # fewer, where so many would take more than this as float64
+_CHUNK_BYTES = 1 << 28  # A chunk has fewer rows if they would take more than this as float64.
 _READ_BYTES = 1 << 22
 
 
@@ -57,7 +57,7 @@ class LazyRows:
                 return np.asarray(self._source[int(places) : int(places) + 1])[0]  # type: ignore[no-any-return]
             if not len(places):
                 return np.empty((0, *self.shape[1:]), self.dtype)
-            ascending, back = np.unique(places, return_inverse=True)  # as HDF5 takes them
+            ascending, back = np.unique(places, return_inverse=True)  # HDF5 needs ascending indices without repeats.
             rows = np.asarray(self._source[ascending])
             return rows if np.array_equal(ascending, places) else np.asarray(rows[back])
         except TableError as error:
@@ -88,7 +88,7 @@ def is_lazy_array(values: Any) -> bool:
         and len(values.shape) > 0
         and hasattr(values, "__getitem__")
         and not isinstance(values, np.ndarray | np.generic)
-        and not hasattr(values, "iloc")  # of pandas, whose rows are asked for by their labels
+        and not hasattr(values, "iloc")  # pandas indexes rows by label, not by position
         and not hasattr(values, "__array_interface__")  # in memory
         and not hasattr(values, "__dlpack__")
     )

@@ -54,9 +54,8 @@ class CohortDifference:
         lost = np.ones(len(before), np.bool_)
         lost[pairs[paired]] = False
         here, there = now.patients, before.patients
-        if (
-            not has_patient_numbers
-        ):  # A missing and a new record may be one patient, several of whose values were corrected.
+        # Without IDs, a missing and a new record may be one patient, several of whose values were corrected.
+        if not has_patient_numbers:
             gone = int(np.count_nonzero(lost))
             differing = max(int(np.count_nonzero(~paired)), gone)
             return cls(here, ~paired, paired, differing, gone, changed, has_patient_numbers, pairs)
@@ -72,7 +71,7 @@ class CohortDifference:
     def is_too_small(self, least: int) -> bool:
         """Return whether two analyses differ in some but fewer than `least` patients, whom subtraction would expose."""
         if self.differing:
-            return self.differing < least  # in as many patients every column differs, too
+            return self.differing < least  # Every column then differs in at least as many patients.
         return any(0 < self.count(records) < least for records in self.changed.values() if records.any())
 
 
@@ -97,7 +96,7 @@ def _match_records(now: RecordHashes, before: RecordHashes, common: Sequence[str
         if not len(left) or not len(right):
             break
         here, there = make_unique(mine[left]), make_unique(theirs[right])
-        if mine is now.people:  # two records that name nobody are not of one patient
+        if mine is now.people:  # Records without a patient ID (0) must not match each other.
             here, there = np.where(mine[left] == 0, 0, here), np.where(theirs[right] == 0, 1, there)
         _, i, j = np.intersect1d(here, there, return_indices=True)
         pairs[left[i]] = right[j]

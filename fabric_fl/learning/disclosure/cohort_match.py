@@ -12,10 +12,10 @@ import numpy.typing as npt
 
 from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes
 
-_MIN_UNIQUE_FRACTION = 0.3  # Columns identify people if this fraction of the records has unique values.
-_MIN_MATCH_FRACTION = 0.5  # They are the same people if this share of those records is in the earlier table.
-_MAX_IGNORED_COLUMNS = 2  # An export may write some columns differently, or time may have gone on in them.
-_COLUMNS, _SAMPLE = 10, 1000  # So many columns and records are looked up, so that large tables stay quick.
+_MIN_UNIQUE_FRACTION = 0.3  # Columns identify people if this fraction of the records is unique in them.
+_MIN_MATCH_FRACTION = 0.5  # Two tables hold the same people if this fraction of those records is in the earlier one.
+_MAX_IGNORED_COLUMNS = 2  # An export may format some columns differently, and values such as age change over time.
+_COLUMNS, _SAMPLE = 10, 1000  # At most so many columns and records are compared, to keep large tables fast.
 
 
 class Verdict(Enum):
@@ -23,7 +23,7 @@ class Verdict(Enum):
 
     SAME = "same"
     SAME_NUMBERS = "same numbers"
-    """Only the patient numbers match. That proves nothing, because unrelated studies both count 1, 2, 3."""
+    """Only the patient numbers match. That proves nothing, because unrelated tables may both number from 1."""
     OTHERS = "others"
     UNKNOWN = "unknown"
 
@@ -103,6 +103,5 @@ def _hashes_per_column_subset(
 
 
 def _occurrences(wanted: Hashes, hashes: Hashes) -> npt.NDArray[np.int64]:
-    """Return, for each hash in `wanted`, how often it occurs in `hashes`."""
     ordered = np.sort(hashes)
     return np.asarray(np.searchsorted(ordered, wanted, "right") - np.searchsorted(ordered, wanted))

@@ -1,12 +1,12 @@
 """Prevent differencing attacks: make two analyses of one population differ in enough local patients, or in none.
 
-Otherwise, subtracting their totals would reveal the few patients in whom they differ. Enough is the schema's minimum
-cell size, ten by default. The rule holds for who is analysed, and for each column that both have read. Masked training
-counts as an analysis.
+Otherwise, subtracting their totals would reveal the few patients in whom they differ. "Enough" means the schema's
+minimum cell size, ten by default. The rule applies to the set of patients, and to each column that both analyses read.
+Masked training counts as an analysis.
 
-Each organisation checks this before it joins. New patients wait until there are enough of them. If a few others are
-gone or have other values, further patients are excluded until the difference is large enough; they are drawn anew for
-each analysis.
+Each organisation checks this before it joins. New patients wait until there are enough of them. If a few earlier
+patients are missing or have changed values, further patients are excluded until the difference is large enough; they
+are drawn anew for each analysis.
 """
 
 from __future__ import annotations

@@ -96,7 +96,8 @@ class ExampleFilter:
             )
         self._studies = self._studies.about(patients)
         name, again, edition = self._history_key(0), None, 0
-        while (begun := self._studies.find(name)) is not None:  # each table with which it went on has a file
+        # one entry for each version of the data that the task used
+        while (begun := self._studies.find(name)) is not None:
             again, edition = read.original_records(begun.read), edition + 1
             if again is not None:
                 break

@@ -125,7 +125,7 @@ class AnalysisHistory:
             ended = [
                 copy for copy in kept[1:] if not is_running(self._load_cached_analysis(copy.with_suffix(".npz")).task)
             ]
-            left = [copy for copy in self._folder.glob(f"*{_COPY}") if copy not in known]  # by a killed process
+            left = [copy for copy in self._folder.glob(f"*{_COPY}") if copy not in known]  # left by a killed process
             for copy in (*ended, *left):
                 copy.unlink(missing_ok=True)
 
@@ -197,7 +197,6 @@ class AnalysisHistory:
         return sorted(self._folder.glob("*.npz"), reverse=True)
 
     def _file(self, study: str) -> Path | None:
-        """Return the path of the file that records the analysis `study`; None if there is none."""
         return next((file for file in self._files() if file.stem.endswith(_study_digest(study))), None)
 
 
@@ -212,7 +211,6 @@ def _by_index(columns: Mapping[str, Array]) -> dict[str, Array]:
 
 
 def _table_to_arrays(table: Table) -> dict[str, Array]:
-    """Return a table's row numbers, any patient identifiers and its columns as named arrays for an .npz file."""
     groups = {} if table.groups is None else {_PEOPLE: table.groups}
     return {"rows": table.rows, **groups, **_by_index(table.values)}
 
@@ -247,7 +245,6 @@ def _save_past_analysis(file: Path, earlier: PastAnalysis) -> None:
 
 
 def _save_table(file: Path, table: Table) -> None:
-    """Write a copy of an analysis's input table, with its schema, to an .npz archive."""
     _write_npz_with_metadata(
         file, {"terms": DataSpec(table.schema).to_text(), "columns": list(table.values)}, _table_to_arrays(table)
     )

@@ -170,7 +170,6 @@ class Patients:
         return numbers if columns == Verdict.UNKNOWN else columns
 
     def _both_name_a_population(self, earlier: PastAnalysis) -> bool:
-        """Return whether both the new and an earlier analysis declare which patient population they are about."""
         return self.population is not None and earlier.population is not None
 
 
@@ -310,7 +309,6 @@ def _patient_numbers_in(read: RecordHashes) -> PatientNumbers | None:
 
 
 def _answers_file(private: Path) -> Path:
-    """Return the path of the file with the data manager's answers about which patient populations overlap."""
     return private / "studies" / "populations.json"
 
 

@@ -71,7 +71,7 @@ def _canonical_value(column: Column, value: int) -> str:
         return str(Decimal(value).scaleb(-column.decimals).normalize())
     if isinstance(column, Category):
         level = column.levels[value].name
-        return f"{level}\n{column.join.get(level, '')}"  # a small level counts with that one
+        return f"{level}\n{column.join.get(level, '')}"  # includes the level into which a small one is merged
     return str(value)
 
 

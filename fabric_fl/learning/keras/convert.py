@@ -15,7 +15,7 @@ from fabric_fl.learning.models.layer_allowlist import check_architecture
 
 _ANY = object()
 _ONLY_3: Mapping[str, Any] = {
-    "backward_layer": _ANY,  # of Bidirectional, which makes it itself
+    "backward_layer": _ANY,  # Bidirectional builds this layer itself.
     "flash_attention": None,
     "input_axes": None,
     "lora_alpha": None,
@@ -33,7 +33,7 @@ _ONLY_3: Mapping[str, Any] = {
 }
 """Settings that Keras 2.14 does not know, each with the value at which that makes no difference."""
 _ONLY_2: Mapping[str, Any] = {
-    "batch_input_shape": _ANY,  # of other layers than InputLayer
+    "batch_input_shape": _ANY,  # in layers other than InputLayer
     "groups": 1,
     "implementation": _ANY,
     "input_length": None,
@@ -67,7 +67,7 @@ HARD_SIGMOID = {
     "config": "hard_sigmoid_2",
     "registered_name": "function",
 }
-"""How Keras 3 is given the `hard_sigmoid` of Keras 2.14. Its own one is less steep."""
+"""The `hard_sigmoid` of Keras 2.14, in a form for Keras 3, whose own version is less steep."""
 _MODELS = {"Functional": "keras.src.engine.functional", "Sequential": "keras.src.engine.sequential"}
 
 
@@ -215,9 +215,9 @@ def _to_keras_3(value: Any) -> Any:
         config |= {key: HARD_SIGMOID for key in _ACTIVATIONS if config.get(key) == "hard_sigmoid"}
         value = _in_common_format({**value, "config": config})
         if name == "MultiHeadAttention":
-            value.pop("build_config", None)  # with one shape, and it has three; it is built when it is called
+            value.pop("build_config", None)  # It has one shape, but the layer needs three. The first call builds it.
     elif name in _MODELS:
-        config = {key: item for key, item in config.items() if key != "build_input_shape"}  # with a batch's length
+        config = {key: item for key, item in config.items() if key != "build_input_shape"}  # includes a batch size
         calls = _calls_of_models(config)
         first = {model: min(call[1] for call in calls if call[0] == model) for model, *_ in calls}
         for call in calls:

@@ -83,7 +83,6 @@ class KerasDPSGD:
         return self._loss(y[None], answers) * weight
 
     def _jax_gradient_function(self) -> Callable[..., list[Array]]:
-        """Return a function that computes per-example gradients with JAX's `vmap`."""
         jax = import_module("jax")
         gradients = jax.jit(jax.vmap(jax.grad(self._single_example_loss), in_axes=(None, None, 0, 0, 0)))
         return lambda *examples: [np.asarray(rows) for rows in gradients(*self._variable_values(), *examples)]
@@ -115,16 +114,14 @@ def _clipped_sum(rows: list[Array], noise: DPSGD) -> Weights:
     with np.errstate(all="ignore"):
         squares = np.sum([(row * row).sum(axis=1) for row in flat], axis=0)
     factors = noise.clip_factors(squares)
-    usable = factors[:, np.newaxis] > 0  # also where a gradient is not a number
+    usable = factors[:, np.newaxis] > 0  # also excludes a gradient that is NaN
     return [factors @ np.where(usable, row, 0.0) for row in flat]
 
 
 def _variables_as_arrays(variables: Sequence[Any]) -> list[Array]:
-    """Return the current values of Keras variables as numpy arrays."""
     return [variable.numpy() for variable in variables]
 
 
 def _assign_to_variables(variables: Sequence[Any], weights: Weights) -> None:
-    """Assign one array to each Keras variable, as float32."""
     for variable, array in zip(variables, weights, strict=True):
         variable.assign(array.astype(np.float32))

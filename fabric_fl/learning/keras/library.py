@@ -51,7 +51,7 @@ class Keras(DescribedLibrary):
         from fabric_fl.learning.keras.step_check import require_same_training
 
         # Training with noise ignores constraints, and any other server step than the mean would break them.
-        means = [{"step": "fedavg", "learning_rate": rate} for rate in ("1", "1.0")]
-        limits = "privacy" not in spec and spec["server"] in means
+        plain_means = [{"step": "fedavg", "learning_rate": rate} for rate in ("1", "1.0")]
+        has_constraints = "privacy" not in spec and spec["server"] in plain_means
         settings = {} if optimizer is None else optimizer_fields(optimizer)
-        require_same_training(model, loss, optimizer, described, settings, limits=limits)
+        require_same_training(model, loss, optimizer, described, settings, limits=has_constraints)

@@ -57,7 +57,7 @@ def keras_3() -> Any:
     require_keras_3()
     try:
         import keras
-    except ImportError as error:  # its backend, which KERAS_BACKEND names
+    except ImportError as error:  # The backend that KERAS_BACKEND names is missing.
         raise LearningUnavailableError(
             f"Keras 3 has no backend here: {error}",
             remedy=f"Install one, and name it in KERAS_BACKEND: {package_command('jax')}; KERAS_BACKEND=jax.",
@@ -89,7 +89,7 @@ def build_keras_3_model(architecture: str, weights: ModelBlob | None = None) -> 
         raise ModelError("the architecture has weights of other shapes than the tensors", code="FL-MODEL-SHAPE")
     for layer in _layers(model):
         kind = type(layer).__name__
-        if kind in LAYERS - {"Embedding"}:  # which makes masks
+        if kind in LAYERS - {"Embedding"}:  # Embedding creates masks itself.
             layer.supports_masking = kind in MASK_PROPAGATING_LAYERS
     if weights is not None:
         model.set_weights(weights.tensors.arrays())

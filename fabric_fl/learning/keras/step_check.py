@@ -32,7 +32,7 @@ logger = logging.getLogger(__name__)
 _KERAS = ("keras", "tf_keras")
 _PLAIN = {"optimizer": "sgd", "learning_rate": 1.0}
 _MODEL_STEPS = ((1, 1), (8, 1), (8, 0))
-"""Factors of the weights and of the examples' loss. Without the latter, even a weak penalty shows."""
+"""Factors on (weights, data loss) for each trial step. With a data loss of 0, even a weak regulariser shows."""
 
 
 def require_same_training(
@@ -64,7 +64,7 @@ def require_same_training(
     own, theirs = ([pair[side] for pair in pairs.values()] for side in (0, 1))
     for variable in () if limits else theirs:
         variable._constraint = None
-    if hasattr(keras, "ops"):  # In a task, masks follow Keras 2.14 on purpose.
+    if hasattr(keras, "ops"):  # A task propagates masks as Keras 2.14 does. That difference is intended, so remove it.
         passes_masks = {layer.name: layer.supports_masking for layer in model._flatten_layers()}
         for layer in rebuilt._flatten_layers():
             layer.supports_masking = passes_masks.get(layer.name, layer.supports_masking)
@@ -87,7 +87,7 @@ def require_same_training(
                 factor,
             )
             compare(step_check.OPTIMIZER, factor, mine, other)
-        # A step would change the state of a stateful layer. Of outputs that differ, the creator has been warned.
+        # Skip models with stateful layers, whose state a trial step would change.
         if without_state(described.architecture) is not None:
             return
         rebuilt.set_weights(described.initial.tensors.arrays())
@@ -166,7 +166,6 @@ def _without_jit_compilation(optimizer: Any) -> Any:
 
 
 def _task_optimizer(kind: type, fields: Mapping[str, Any]) -> Any:
-    """Build a Keras optimizer of the class `kind` with only the learning rate and settings that a task records."""
     given = [(name, repr(value)) for name, value in fields.items() if name not in _PLAIN]
     return _without_jit_compilation(kind(fields["learning_rate"], **settings_of(fields["optimizer"], given)))
 

@@ -161,7 +161,6 @@ class KerasTrainer(BaseTrainer):
         self._key, self._model, self._interface = None, None, None
 
     def _to_train_on(self, data: Any) -> Clients:
-        """Wrap the training data as local clients, with the class weights."""
         return Clients(data, self._class_weight)
 
     def _to_score_on(self, data: Any) -> Clients:
@@ -241,7 +240,6 @@ def _drift_correction(network: Any, task: TrainingTask, model: ModelBlob) -> Ite
 
 
 def _make_keras_loss(name: str) -> Any:
-    """Return the Keras 3 loss object for a task's loss name; raise ModelError if the name is unknown."""
     require_loss(name)
     kind, options = LOSS_CLASSES[name]
     return getattr(keras_3().losses, kind)(**options)

@@ -81,9 +81,9 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
     """
     hidden = request.fields.get("hidden")
     if request.terms is None:
-        assert hidden is not None  # without it the file names files
+        assert hidden is not None  # Without `hidden`, the task file would name model files instead.
         raise hidden.error("this needs `data`, the schema of the table that the model reads")
-    usual = 0 if request.private else 16  # noise is added to every weight
+    usual = 0 if request.private else 16  # With noise, fewer weights learn better, because each gets noise.
     units = usual if hidden is None else hidden.integer(0, MAX_UNITS)
     if request.terms.policy is not None:
         return describe_q_network(request.terms.policy, request.kind, units)
@@ -214,7 +214,6 @@ class _Network:
 
 
 def _serialised_keras_object(module: str, kind: str, config: dict[str, Any]) -> dict[str, Any]:
-    """Return the dict with which Keras's JSON format describes an object of the class `kind` from `module`."""
     return {"module": module, "class_name": kind, "config": config, "registered_name": None}
 
 

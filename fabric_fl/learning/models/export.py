@@ -35,8 +35,8 @@ from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task
 from fl_chaincode.specification import ModelSpec
 
-# TFF's Adam and Yogi correct the bias of the first rounds; the steps that validators take, which are the paper's, do
-# not. By this step every correction has become a factor of one, so that TFF goes on as the validators do.
+# TFF's Adam and Yogi apply a bias correction in the first rounds, and the validators' server steps do not. At this step
+# count the correction is a factor of one, so TFF continues as the validators would.
 _STEP_WITHOUT_BIAS_CORRECTION = 1 << 24
 
 _KERAS_OPTIMIZERS = {"sgd": "SGD", "sgdm": "SGD", "adam": "Adam", "adamw": "AdamW", "yogi": "Adam"}
@@ -202,7 +202,6 @@ def _initial_server_state(task: Task, model: ModelBlob) -> dict[str, Tensors]:
 
 
 def _trainable_flags(task: Task) -> list[bool]:
-    """Return, for each weight of the task's Keras model in order, whether it is trainable."""
     keras_model = build_keras_model(task.model.architecture)
     trained = {id(variable) for variable in keras_model.trainable_weights}
     return [id(variable) in trained for variable in keras_model.weights]
@@ -220,7 +219,7 @@ def _server_optimizer(step: ServerStep) -> Any:
         return optimizers.build_sgdm(step.learning_rate, step.momentum)
     if isinstance(step, FedAdagrad):
         return optimizers.build_adagrad(step.learning_rate, step.initial_preconditioner_value, epsilon=0.0)
-    if isinstance(step, FedYogi):  # before FedAdam, whose kind it is
+    if isinstance(step, FedYogi):  # FedYogi is a subclass of FedAdam, so test it first.
         start = step.initial_preconditioner_value
         return optimizers.build_yogi(step.learning_rate, step.beta_1, step.beta_2, step.epsilon, start)
     if isinstance(step, FedAdam):

@@ -155,10 +155,8 @@ def _check_object(value: dict[str, Any]) -> None:
 
 
 def _unsafe_model_error(reason: str, remedy: str) -> ModelError:
-    """Return the ModelError (FL-MODEL-UNSAFE) that rejects a Keras architecture for the given reason."""
     return ModelError(f"the model's architecture is rejected: {reason}", code=_UNSAFE, remedy=remedy)
 
 
 def _truncated_repr(value: Any) -> str:
-    """Return the first 80 characters of a value's `repr`, for error messages."""
     return repr(value)[:80]

@@ -170,7 +170,7 @@ def in_input_form(data: Any, table: Table, predictions: Mapping[str, Array]) -> 
     columns = {}
     for name, values in predictions.items():
         columns[name] = np.full(len(data), np.nan)
-        columns[name][table.rows - 1] = values  # empty rows were passed over
+        columns[name][table.rows - 1] = values  # Empty rows were skipped.
     return type(data)(columns, index=data.index) if hasattr(data, "index") else type(data)(columns)
 
 

@@ -22,7 +22,7 @@ Watch = Callable[[Part], Callable[[Part], bool]]
 _MOST_COUNTS = 1 << 20  # A larger integer array is no counter, so it need not be copied.
 _CHUNK = 1 << 20  # elements that are converted at a time
 _DIGITS = 4
-"""Hexadecimal digits of a checksum on the ledger. An array may come from the creator's data, so they are few."""
+"""Hexadecimal digits of a checksum on the ledger. Few, so that it reveals little about the creator's data."""
 
 
 def checksum(array: Array) -> int:

@@ -42,7 +42,7 @@ class OwnCodeTrainer(ABC):
         own_code_of: The organisation's name, with which error messages refer to its functions.
     """
 
-    corrects_drift = True  # `check` rejects the task if it cannot, and says why.
+    corrects_drift = True  # `check` rejects the task if the user's model cannot do this.
     runs_own_code = True
 
     def __init__(self, task: Task, site: Site) -> None:

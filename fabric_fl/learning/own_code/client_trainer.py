@@ -41,7 +41,7 @@ class ClientTrainer(OwnCodeTrainer):
 
     def __init__(self, task: Task, site: Site, client: Any) -> None:
         super().__init__(task, site)
-        self._client = getattr(client, "numpy_client", client)  # which `to_client()` has wrapped
+        self._client = getattr(client, "numpy_client", client)  # undoes Flower's `to_client()`
         if isinstance(client, type) or not callable(getattr(self._client, "fit", None)):
             raise OptionError(
                 f"`client` is a {type(client).__name__}, not an object with the method `fit`",

@@ -23,7 +23,7 @@ Indices = npt.NDArray[np.intp]
 
 _MAX_COLUMN_ARRAYS = 3  # A list of so many arrays or fewer is [x, y, weights], and a longer one a list of examples.
 _INPUTS = 64  # Beside labels, a list of so many arrays or fewer may be the inputs of a model.
-_ROWS = 1024  # that are hashed at a time
+_ROWS = 1024  # rows that are hashed at a time
 
 
 def count_examples(data: Any) -> int | None:
@@ -167,7 +167,6 @@ def _holds_columns(data: Any, count: int) -> bool:
 
 
 def _is_tuple_or_mapping(data: Any) -> bool:
-    """Return whether `data` is a tuple or a mapping, such as a dict."""
     return isinstance(data, tuple | Mapping)
 
 

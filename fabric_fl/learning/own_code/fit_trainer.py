@@ -52,7 +52,7 @@ class FitTrainer(OwnCodeTrainer):
         DataError: The examples cannot be counted, or a share cannot be held out.
     """
 
-    adds_noise = True  # `check` rejects the task if it cannot, and says why.
+    adds_noise = True  # `check` rejects the task if the user's model cannot do this.
 
     def __init__(
         self,
@@ -198,7 +198,7 @@ class FitTrainer(OwnCodeTrainer):
 
     def _call_fit(self, model: Any, job: Job) -> object:
         """Call the user's `fit`, and warn once if a fraction is held out but `fit` did not read `job.data`."""
-        assert self._fit is not None  # `check` has seen to it.
+        assert self._fit is not None  # `check` ensures this.
         job, read = track_reads(job)
         with self.site.calling("fit"):
             returned = self._fit(model, job)

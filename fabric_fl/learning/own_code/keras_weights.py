@@ -117,7 +117,7 @@ class KerasWeights(Weights):
 class _Vocabulary:
     """The words of a lookup layer, which can be read like one of a model's arrays."""
 
-    shape = (2,)  # Any but that of a scalar, and the same for all vocabularies.
+    shape = (2,)  # A placeholder, so that a vocabulary is not taken for a scalar.
 
     def __init__(self, layer: Any) -> None:
         self._layer = layer

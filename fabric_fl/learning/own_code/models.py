@@ -24,7 +24,7 @@ from fabric_fl.learning.own_code.weights import Weights, without_index
 from fabric_fl.learning.torch.runtime import require_package
 from fl_chaincode.records import Task
 
-_LISTED = 4096  # numbers of all local arrays together whose initial values the task lists
+_LISTED = 4096  # The most values of unsent arrays, in total, that a task lists.
 _EXACT = 2**24  # Up to here, float32 holds every integer.
 
 Patterns = str | Sequence[str]

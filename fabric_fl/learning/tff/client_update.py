@@ -96,7 +96,7 @@ class ClientUpdate:
         self._model = keras_model
         self._loss = make_loss(task.loss)
         self._optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
-        # TFF's model calls the layers in one function and adds their losses in another, where these do not exist.
+        # TFF's wrapper runs layers and adds their losses in separate functions, which breaks activity regularisers.
         is_wrapped = like_tff is not None and not any(
             layer.activity_regularizer for layer in keras_model._flatten_layers()
         )
@@ -157,7 +157,7 @@ class ClientUpdate:
 
         def step(state: Any, examples: tuple[Any, ...]) -> Any:
             with tf.GradientTape() as tape:
-                if self._tff_model is not None and len(examples) == 2:  # it knows no weights of examples
+                if self._tff_model is not None and len(examples) == 2:  # TFF's model does not support sample weights.
                     loss = self._tff_model.forward_pass(examples, training=True).loss
                 else:
                     loss, _ = self.forward(examples, training=True)
@@ -255,5 +255,4 @@ def random_sources(keras_model: Any) -> list[Any]:
 
 
 def _stateful_random_generators(keras_model: Any) -> list[Any]:
-    """Return the `tf.random.Generator` of each Keras layer that has one, such as dropout."""
     return [source._generator for source in random_sources(keras_model) if source._generator is not None]

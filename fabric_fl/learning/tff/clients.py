@@ -42,7 +42,7 @@ class Clients:
             raise DataError("there are no clients", code="FL-DATA-EMPTY")
         self._names = sorted(named)
         self._class_weight = class_weight
-        # A dataset is read when the model is known: whether it is batched shows only beside the model's input.
+        # Data sets are read once the model is known, because only its input shape shows whether they are batched.
         self._datasets: dict[str, Dataset] = {}
         self._read: dict[str, Examples] = {}
         for name in self._names:
@@ -54,7 +54,8 @@ class Clients:
         self._share: HoldoutFraction | None = None
         self._is_held_out = False
         self._seed: int | None = None
-        self._reading: tuple[int, int | None, Path | None] = (0, None, None)  # as `Dataset.read` takes it
+        # the arguments of `Dataset.read` after the seed
+        self._reading: tuple[int, int | None, Path | None] = (0, None, None)
 
     @property
     def count(self) -> int:

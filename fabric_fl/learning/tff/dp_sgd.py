@@ -276,6 +276,6 @@ def _squared_norms(layer: Any, rows: Any, slopes: Any) -> Any:
     """Return the squared L2 norm of each record's gradient with respect to a layer's weights, `[n]`."""
     tf = tensorflow()
     bias = tf.reduce_sum(tf.reduce_sum(slopes, axis=1) ** 2, axis=1) if layer.use_bias else 0.0
-    if rows.shape[1] == 1:  # then the gradient need not be made
+    if rows.shape[1] == 1:  # With one position, the norm follows without building the gradient.
         return tf.reduce_sum(rows**2, axis=(1, 2)) * tf.reduce_sum(slopes**2, axis=(1, 2)) + bias
     return tf.reduce_sum(tf.matmul(rows, slopes, transpose_a=True) ** 2, axis=(1, 2)) + bias

@@ -156,7 +156,7 @@ def _import_traced(traced: Any, arguments: Sequence[Any]) -> Any:
 
     @without_autograph
     def run(given: Sequence[Any]) -> Any:
-        # The tensors themselves: TensorFlow looks for ever for the order of a reduction whose resources are copies.
+        # Pass the tensors themselves. With copies of resources, TensorFlow hangs while ordering a reduction.
         inputs = {inner.name: tensor for inner, tensor in zip(traced.inputs, given, strict=True)}
         (result,) = tf.graph_util.import_graph_def(
             traced.graph.as_graph_def(), input_map=inputs, return_elements=[traced.outputs[0].name], name=""
@@ -167,7 +167,6 @@ def _import_traced(traced: Any, arguments: Sequence[Any]) -> Any:
 
 
 def _save_checkpoint(prefix: Any, arrays: Sequence[Any]) -> Any:
-    """Write arrays to a TensorFlow checkpoint at the path `prefix`, named by position; return the save operation."""
     names = [str(index) for index in range(len(arrays))]
     raw_ops = tensorflow().raw_ops
     return raw_ops.SaveV2(prefix=prefix, tensor_names=names, shape_and_slices=[""] * len(arrays), tensors=list(arrays))

@@ -101,12 +101,10 @@ class InProcess:
 
     @cached_property
     def _forward(self) -> Any:
-        """The traced TensorFlow function that returns a batch's loss and predictions."""
         return trace_function(self._forward_batch, *self._interface.spec())
 
     @cached_property
     def _traced_gradient(self) -> Any:
-        """The traced TensorFlow function that returns the gradient of a batch's loss."""
         return trace_function(self._batch_gradient, *self._interface.spec())
 
     def compile(self) -> None:
@@ -194,7 +192,7 @@ class InProcess:
         """Assign the given arrays to the Keras model's weight variables, in order."""
         tf = tensorflow()
         for variable, array in zip(self._weights, weights, strict=True):
-            # Keras's assign does more, which takes as long again
+            # The raw operation takes half as long as Keras's `assign`.
             tf.raw_ops.AssignVariableOp(resource=variable.handle, value=tf.constant(array))
 
     def _forward_batch(self, x: Any, y: Any) -> tuple[Any, ...]:

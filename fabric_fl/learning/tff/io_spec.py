@@ -40,7 +40,7 @@ class Interface:
         classes = 2 if loss.startswith("binary_") else output_shape[-1]
         return cls(
             input_shape=tuple(inputs.shape[1:]),
-            input_dtype=np.dtype(getattr(inputs.dtype, "as_numpy_dtype", inputs.dtype)),  # text in Keras 3
+            input_dtype=np.dtype(getattr(inputs.dtype, "as_numpy_dtype", inputs.dtype)),  # a string in Keras 3
             label_shape=output_shape[:-1] if sparse else output_shape,
             label_dtype=np.dtype(np.int32 if sparse else np.float32),
             classes=classes if crossentropy else None,
@@ -71,7 +71,7 @@ class Interface:
         labels = np.asarray(examples.y)
         shape = labels.shape[1:]
         if not _shape_matches(shape, self.label_shape):
-            # A column of labels and a plain row of them are the same thing.
+            # Labels of the shapes `[n, 1]` and `[n]` are equivalent.
             if shape == (*self.label_shape, 1):
                 labels = labels[..., 0]
             elif (*shape, 1) == self.label_shape:

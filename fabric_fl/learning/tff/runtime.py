@@ -27,7 +27,7 @@ from fabric_fl.learning.tff.lazy_import import postpone, stub_module
 WORKER = "worker_binary"
 
 _FEDERATED = "tensorflow_federated"
-_POSTPONED = ("aggregators", "learning", "learning.metrics", "learning.models")  # each imports much beside its modules
+_POSTPONED = ("aggregators", "learning", "learning.metrics", "learning.models")  # slow to import, so loaded lazily
 
 
 class Libraries(NamedTuple):
@@ -213,7 +213,7 @@ def end_workers() -> None:
     for pid in _children():
         with suppress(OSError):  # It may exit at the same moment.
             if Path(f"/proc/{pid}/comm").read_text().strip() == WORKER:
-                # TFF waits for it when its manager goes, without a limit; it was seen to ignore a polite request.
+                # The worker can ignore SIGTERM, and TFF would then wait for it for ever.
                 os.kill(pid, signal.SIGKILL)
 
 

@@ -240,7 +240,6 @@ class TFFTrainer(BaseTrainer):
             tff_service.end()
 
     def _to_train_on(self, data: Any) -> Clients:
-        """Wrap the training data as local clients, with the class weights."""
         return Clients(data, self._class_weight)
 
     def _to_score_on(self, data: Any) -> Clients:

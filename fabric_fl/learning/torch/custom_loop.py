@@ -122,7 +122,6 @@ class Penalty:
         return None
 
     def _have_weights_changed(self) -> bool:
-        """Return whether any of the module's weights differs from the global model with which the round began."""
         return not all(now.to(first).equal(first) for now, first, _ in self._terms)
 
 

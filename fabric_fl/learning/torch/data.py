@@ -86,7 +86,7 @@ class TorchData:
         if self._examples is not None:
             for numbers in chosen:
                 x, y = self._examples.x[numbers], self._examples.y[numbers]
-                # PyTorch's layers take float32, and numbers of words as they are
+                # PyTorch's layers take float32. Integers, such as token IDs, keep their type.
                 yield torch.from_numpy(x.astype(np.float32) if x.dtype.kind in "fb" else x), torch.from_numpy(y)
             return
         read = iter(
@@ -212,7 +212,7 @@ class TorchData:
         for number in numbers.tolist():
             try:
                 example = self._dataset[number]
-            except Exception as own:  # noqa: BLE001 -- as above
+            except Exception as own:  # noqa: BLE001 -- whatever the data set raises
                 return DataError(
                     f"example {number} of the data set cannot be read: {type(own).__name__}: {own}",
                     code="FL-DATA-EXAMPLE",

@@ -115,7 +115,7 @@ def _have_all_ranks_arrived(name: str) -> bool:
         seen = "together"
     except RuntimeError:  # The time is up.
         seen = "apart"
-    # The first rank that knows decides for all.
+    # The first rank that has an answer decides for all.
     if store.compare_set(key, "", seen) == b"together":
         return True
     logger.warning("not all %d ranks take part in %s, so rank %d trains without the others", world_size(), name, rank())

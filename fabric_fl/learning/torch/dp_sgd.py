@@ -82,13 +82,12 @@ def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -
     factors = torch.from_numpy(noise.clip_factors(squares.numpy()))
     gradients: Weights = []
     for name, row in zip(learnt, rows, strict=True):
-        usable = torch.where(factors[:, None] > 0, row, 0.0)  # also where a gradient is not a number
+        usable = torch.where(factors[:, None] > 0, row, 0.0)  # also zeroes a gradient that is NaN
         gradients.append((factors @ usable).reshape(learnt[name].shape).numpy())
     return gradients
 
 
 def _copy_into_parameters(parameters: list[Any], weights: Weights) -> None:
-    """Overwrite PyTorch parameters in place with one numpy array each, without recording gradients."""
     with torch.no_grad():
         for parameter, array in zip(parameters, weights, strict=True):
             parameter.copy_(torch.from_numpy(array))

@@ -16,9 +16,9 @@ _MOVED_BY_FORWARD = ("running_mean", "running_var", "weight_u", "weight_v", "._u
 def watch_tensor(net: Any, before: Part) -> Callable[[Part], bool]:
     """Return a function that takes one of a module's frozen tensors after `fit`, and says whether it has changed.
 
-    That function undoes two harmless changes: what a frozen layer that normalises does to itself in a forward pass,
-    and the rounding when `fit` casts the module to another type. For the second it needs no copy: casting and moving
-    give a tensor new memory, and the old one is kept until `fit` has ended.
+    That function undoes two harmless changes: a frozen normalisation layer updating itself in a forward pass, and the
+    rounding when `fit` casts the module to another type. The second needs no copy, because casting or moving gives a
+    tensor new memory, and this function keeps the old memory until `fit` has ended.
     """
     is_moved_by_forward = before.name.endswith(_MOVED_BY_FORWARD) or _has_max_norm(net, before.name)
     original = before.value.detach().clone() if is_moved_by_forward else before.value.detach()

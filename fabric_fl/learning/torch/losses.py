@@ -86,17 +86,14 @@ def _functional(name: str) -> Callable[[Any, Any], Any]:
 
 
 def _sparse_from_probabilities(outputs: Any, targets: Any) -> Any:
-    """Return the mean cross-entropy of predicted probabilities against class indices."""
     return torch.nn.functional.nll_loss(outputs.clamp(_MIN_PROBABILITY).log(), targets)
 
 
 def _one_hot_from_probabilities(outputs: Any, targets: Any) -> Any:
-    """Return the mean cross-entropy of predicted probabilities against one-hot labels."""
     return -(targets * outputs.clamp(_MIN_PROBABILITY).log()).sum(dim=1).mean()
 
 
 def _binary_from_probabilities(outputs: Any, targets: Any) -> Any:
-    """Return the mean binary cross-entropy of predicted probabilities."""
     return torch.nn.functional.binary_cross_entropy(outputs.clamp(_MIN_PROBABILITY, 1 - _MIN_PROBABILITY), targets)
 
 
@@ -111,4 +108,4 @@ LOSSES: Mapping[str, Loss] = {
     "mean_absolute_error": Loss(_in_output_shape, _functional("l1_loss")),
     "huber": Loss(_in_output_shape, _functional("huber_loss")),
 }
-"""By their names in tasks."""
+"""The losses by their names in tasks."""

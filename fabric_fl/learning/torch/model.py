@@ -283,7 +283,7 @@ def trained_patterns(net: Any) -> tuple[str, ...]:
     plain = {_own_name(name): part.requires_grad for name, part in named.items() if "lora_" not in name}
     frozen = [name for name, is_trained in plain.items() if not is_trained]
     has_adapters = len(plain) < len(named)
-    is_all_frozen = len(frozen) == len(named)  # as a module is that was only used for inference so far
+    is_all_frozen = len(frozen) == len(named)  # as in a module that was only used for inference so far
     if is_all_frozen or not (frozen or has_adapters):
         return ()
     patterns = []
@@ -509,7 +509,6 @@ def _requested_input_shape(request: ModelRequest) -> tuple[tuple[int, ...], int 
 
 
 def _list_items_or_empty(field: Field | None) -> Iterator[Field]:
-    """Return the items of a task file's list field; none if the field is absent."""
     return iter(()) if field is None else field.sequence()
 
 
@@ -547,7 +546,6 @@ def _own_name(name: str) -> str:
 
 
 def _join_dotted_name(prefix: str, name: str) -> str:
-    """Return `prefix.name`, the full name of a submodule's tensor; only `name` if the prefix is empty."""
     return f"{prefix}.{name}" if prefix else name
 
 

@@ -27,7 +27,7 @@ OWN = "own"
 """The loss of a task whose trainers all compute their own."""
 
 FACTORY = r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*"
-"""One name in a module: a method such as `from_pretrained`, which may run code from a hub, is not one."""
+"""A factory is a module's top-level name. That rules out methods such as `from_pretrained`, which may run hub code."""
 
 _WORD = re.compile(r"[A-Za-z0-9_-]{1,64}")
 _LAYERS = re.compile(r"[A-Za-z0-9_.-]{1,200}")
@@ -245,10 +245,8 @@ def _require_valid_lora_options(lora: Any) -> None:
 
 
 def _is_valid_package_version(name: Any, number: Any) -> bool:
-    """Return whether a package's name and version are both short strings of harmless characters."""
     return all(isinstance(text, str) and re.fullmatch(r"[A-Za-z0-9_.+-]{1,40}", text) for text in (name, number))
 
 
 def _as_text(versions: Mapping[str, str]) -> str:
-    """Return package names and versions as a comma-separated text for error messages."""
     return ", ".join(f"{name} {number}" for name, number in versions.items()) or "versions that the task does not name"

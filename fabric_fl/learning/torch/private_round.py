@@ -1,7 +1,7 @@
 """`job.private`: DP-SGD in a user's own PyTorch loop.
 
 Opacus computes and clips each record's gradient. The batches and the noise are those of `privacy/dp_sgd.py`, which
-draws them from the operating system. The user's optimizer sees only noisy gradients, so it may be any.
+draws them from the operating system. The user's optimizer sees only noisy gradients, so any optimizer may be used.
 
 The checks catch mistakes. They cannot see every loss that mixes the records of a batch, decisions that follow from the
 training loss, or other data in a batch's place.

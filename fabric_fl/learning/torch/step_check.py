@@ -108,7 +108,6 @@ def _restoring_module_state(net: Any, trained: Sequence[Any]) -> Iterator[None]:
 
 
 def _tensors_as_arrays(parts: Sequence[Any]) -> list[Array]:
-    """Return float32 numpy copies of PyTorch tensors."""
     return [part.detach().to("cpu", torch.float32, copy=True).numpy() for part in parts]
 
 
@@ -143,7 +142,6 @@ def _unused_copy(optimizer: Any) -> Any:
 
 
 def _task_optimizer(fields: Mapping[str, Any], parts: Sequence[Any]) -> Any:
-    """Build the PyTorch optimizer that a task's `training` fields describe, for these parameters."""
     given = [(name, repr(value)) for name, value in fields.items() if name not in ("optimizer", "learning_rate")]
     return make_optimizer(fields["optimizer"], fields["learning_rate"], parts, given)
 

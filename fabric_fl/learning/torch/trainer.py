@@ -193,7 +193,7 @@ class TorchTrainer(BaseTrainer):
         Only rank 0 submits transactions to the ledger. In the other processes, entering the block trains each round
         that rank 0 broadcasts, until rank 0 leaves the block. A process that trains by itself gets True.
         """
-        ranks = rank_group_for(name) if self._ranks is None else None  # A task may take part in others on its way.
+        ranks = rank_group_for(name) if self._ranks is None else None  # A job enters this again for auxiliary tasks.
         if ranks is None:
             yield True
             return
@@ -251,7 +251,6 @@ class TorchTrainer(BaseTrainer):
         self._key, self._module = None, None
 
     def _to_train_on(self, data: Any) -> TorchData:
-        """Wrap the training data as `TorchData`."""
         return TorchData(data, self._workers)
 
     def _to_score_on(self, data: Any) -> TorchData:
@@ -341,7 +340,8 @@ class TorchTrainer(BaseTrainer):
         ):
             self._fit(module.called, job, penalty)
         penalty.require_used()
-        if not self._has_warned and (misuse := penalty.misuse(len(self._data))):  # Such programs ran in 0.3.0.
+        # Only a warning, because earlier releases accepted such programs.
+        if not self._has_warned and (misuse := penalty.misuse(len(self._data))):
             self._has_warned = True
             _log.warning("%s. %s", misuse.message, misuse.remedy)
         if self._is_share and "data" not in read:

@@ -1,8 +1,8 @@
 """The ledger mirror: a local SQLite copy of the contract's state, for fast reads by many users.
 
-A follower reads the channel's blocks and writes what the contract wrote into one file. Readers use `mirrored_ledger`,
-which runs the contract's own queries over the copy. SQL only finds records and times; it computes no second answer.
-The file may be deleted at any moment: it is made again from the ledger.
+A `Follower` thread reads the channel's blocks and stores the contract's writes in one file. `mirrored_ledger` runs the
+contract's own queries on that file, and SQL only looks up records and times, so the contract's logic is not duplicated.
+The file may be deleted at any moment: it is rebuilt from the ledger.
 """
 
 from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock, read_block

@@ -1,7 +1,8 @@
 """A ledger client that reads a task's status from the local SQLite copy instead of querying the peer each time.
 
-The mirror holds the blocks of the organisation's own peer, so it needs no further trust. It is used only if it has
-every block that the job knows of. Otherwise the peer is queried, as it is for every other call.
+The copy (the mirror) holds the blocks of the organisation's own peer, so it can be trusted as much as that peer. It is
+used only if it has every block that this client has seen in an event or a response. Otherwise the peer is queried, as
+it is for every other call.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from hlf.gateway.retry import RetryingContract
 
 _STATUS = "tasks:Status"
 _CATCH_UP_S = 0.2
-"""Seconds to wait for a block that the job has heard of and the copy lacks."""
+"""Seconds to wait for the copy to catch up, before the peer is queried instead."""
 
 
 @contextmanager
@@ -74,10 +75,10 @@ class _FollowedContract:
         self._peer = RetryingContract(network.contract(chaincode), PATIENCE)
         self._changed = threading.Condition()
         self._following = MirrorProgress()
-        self._is_live = False  # Only a new block shows that the copy is of this ledger, and not from before a restore.
-        self._heard = 0  # The ledger's height by its events.
-        self._answered: int | None = None  # The height of the copy's last answer; None if the peer knows better.
-        self._status: tuple[object, bytes] = (None, b"")  # The copy's last answer, after its height and arguments.
+        self._is_live = False  # True once a new block fits onto the copy, which proves that the copy is current.
+        self._heard = 0  # The block height of the latest chaincode event.
+        self._answered: int | None = None  # The height that the copy's last answer needed; None forces a peer check.
+        self._status: tuple[object, bytes] = (None, b"")  # The cached status: ((height, arguments), response).
 
     def note(self, following: MirrorProgress) -> None:
         """Record how many blocks the local ledger copy has, and whether it is current enough to answer queries."""
@@ -121,7 +122,7 @@ class _FollowedContract:
         if not self._is_live:
             return None
         needed = max(self._heard, self._peer.height)
-        if self._answered is None or needed <= self._answered:  # No news can also mean that a stream has broken.
+        if self._answered is None or needed <= self._answered:  # An unchanged height may mean a broken stream.
             copied, needed = self._following.height, self._network.height()
             if copied > needed:  # The ledger was restored from a backup.
                 self._is_live = False
@@ -131,10 +132,10 @@ class _FollowedContract:
         if not self._is_live:
             return None
         with self._mirror.reading() as reading:
-            if reading.height < needed:  # Another process has begun the file anew.
+            if reading.height < needed:  # Another process is rebuilding the file.
                 return None
             question = (reading.height, args)
-            if self._answered is None or self._status[0] != question:  # A waiting job asks every second.
+            if self._answered is None or self._status[0] != question:  # Cached, as a waiting job asks every second.
                 state = _StateWithoutModelScans(reading)
                 self._status = question, dispatch(state, self._caller, _STATUS, args).payload
             self._answered = needed

@@ -66,7 +66,6 @@ class _KnownState(MirrorState):
 
     @staticmethod
     def _drop_unknown_fields(key: str, value: bytes) -> bytes:
-        """Re-encode a ledger record without the fields that only a newer contract knows."""
         kind = KINDS.get(key.partition("/")[0])
         return value if kind is None else decoded(kind, value).encode()
 
@@ -136,7 +135,7 @@ class _SnapshotLedger(FLLedger):
 
     def created_ms(self, task: str) -> int:
         """Return when a task was created, in milliseconds since 1970, or 0 if the snapshot lacks that transaction."""
-        # The plus makes SQLite search the calls that create tasks, and not all calls of this task.
+        # The unary plus keeps SQLite from using the index on `task`, which would scan all of the task's calls.
         rows = self._reading.rows("SELECT time_ms FROM call WHERE function = 'tasks:Create' AND +task = ?", task)
         return int(rows[0][0] or 0) if rows else 0
 

@@ -137,7 +137,7 @@ class Mirror:
         """
         connection = sqlite3.connect(self.path, isolation_level=None)
         try:
-            connection.execute("SELECT count(*) FROM meta").fetchone()  # opens the log
+            connection.execute("SELECT count(*) FROM meta").fetchone()  # The first read opens the write-ahead log.
             yield
         finally:
             connection.close()
@@ -175,7 +175,7 @@ class Mirror:
         connection = sqlite3.connect(self.path, isolation_level=None, timeout=30)
         try:
             connection.execute("PRAGMA journal_mode=WAL")
-            connection.execute("PRAGMA synchronous=NORMAL")  # the ledger has it all: a lost block is copied again
+            connection.execute("PRAGMA synchronous=NORMAL")  # A block lost in a crash is simply copied again.
             connection.execute("BEGIN IMMEDIATE")
             yield connection
             connection.execute("COMMIT")

@@ -19,7 +19,7 @@ from hlf.protoutil import MalformedMessage, block_header_hash
 _log = logging.getLogger(__name__)
 _PAUSE = 1.0  # seconds between two tries to reach the ledger
 _REFUSED_PAUSE = 60.0  # seconds, if the peer lacks the blocks or denies access to them
-_WATCH_INTERVAL_S = 20.0  # seconds after which a ledger that sends no blocks is asked whether it is there
+_WATCH_INTERVAL_S = 20.0  # Seconds between checks that the peer still responds.
 
 
 class Blocks(Protocol):
@@ -118,7 +118,7 @@ class Follower:
                 if not self._closed.is_set():
                     expected = isinstance(error, (FabricFLError, MalformedMessage, sqlite3.Error, OSError))
                     said = (error.message, error.remedy) if isinstance(error, FabricFLError) else (str(error), "")
-                    if said[0] != self.following.problem and not self._is_quiet:  # once, however often it is tried
+                    if said[0] != self.following.problem and not self._is_quiet:  # Log each problem only once.
                         _log.warning("the ledger cannot be followed: %s", error, exc_info=not expected)
                     self._update_progress(problem=said[0], remedy=said[1])
                     self._closed.wait(_REFUSED_PAUSE if _is_refusal(error) else _PAUSE)
@@ -127,7 +127,7 @@ class Follower:
         """Poll the peer, and close the block stream if it does not respond: the stream would retry for minutes."""
         while not self._closed.wait(_WATCH_INTERVAL_S):
             if self.following.problem:
-                continue  # the other thread tries already
+                continue  # The copying thread is already reconnecting.
             try:
                 self._network.height()
             except FabricFLError:
@@ -148,7 +148,7 @@ class Follower:
                 if not self._mirror.path.exists():
                     _log.warning("%s is gone: the copy is rebuilt", self._mirror.path)
                     return
-                # another process that writes the same file may have been first
+                # `apply` also returns False if another process copied the block first. Only a gap is a problem.
                 if not self._mirror.apply(copied) and self._mirror.height() < copied.number:
                     return
                 if not self._is_quiet:
@@ -165,7 +165,7 @@ class Follower:
             try:
                 first = next(iter(blocks))
             except BlockMissing:
-                return  # a snapshot came first; the next block will name the one that was copied last, or is foreign
+                return  # The peer joined from a snapshot. `Mirror.apply` checks the next block's link instead.
             if block_header_hash(first.header) != genesis:
                 raise ForeignBlock("the channel has another first block")
 

@@ -24,7 +24,7 @@ def typed(kind: type[R], value: dict[str, Any]) -> R:
 
 def decoded(kind: type[R], value: bytes) -> R:
     """Decode a ledger record of class `kind` from JSON bytes, dropping fields that a newer contract has added."""
-    read = cast("Callable[[type[R], bytes], R]", _decode_cached)  # the cache hides that the record is of this kind
+    read = cast("Callable[[type[R], bytes], R]", _decode_cached)  # `lru_cache` loses the generic type.
     return read(kind, value)
 
 

@@ -1,7 +1,8 @@
 """Compute the table of organisations' contribution scores in a task from the local ledger copy, with caching.
 
-The contract's own function makes the board. Only the decoding of records is cached, and a cached record is used only
-while the copy has the same bytes. So the board is also correct after the copy was rebuilt, or for another ledger.
+The contract's own function computes this table, the `ScoreBoard`. Only the decoding of records is cached, and a cached
+record is used only while the copy has the same bytes. So the board is also correct after the copy was rebuilt, or for
+another ledger.
 """
 
 from __future__ import annotations

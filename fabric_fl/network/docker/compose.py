@@ -17,11 +17,11 @@ from fabric_fl.network.supervision import STOP_SECONDS
 from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
-_IMAGE_SECONDS = 900.0  # an image comes over the network
+_IMAGE_SECONDS = 900.0  # A build or pull downloads the image.
 _UP_SECONDS = 120.0
 _SERVICE = "com.docker.compose.service"
 _PROJECT = "com.docker.compose.project"
-# in supervisord's words, which `status` shows
+# Docker's states, translated to supervisord's, which `status` shows.
 _STATES = {"running": "RUNNING", "restarting": "BACKOFF", "created": "STARTING", "paused": "STOPPED"}
 
 
@@ -92,7 +92,7 @@ class Compose:
         """
         for program in programs:
             for path in program.container.writes if program.container is not None else ():
-                # if Docker created it, root would own it
+                # Create the folder first: if Docker created it, root would own it.
                 make_private(self._home.root / path)
         write_atomically(self._home.compose_file, render(self._home, list(programs)), mode=PRIVATE)
         self._run_docker_compose("up", "--detach", "--no-build", "--remove-orphans", seconds=_UP_SECONDS)
@@ -126,7 +126,6 @@ class Compose:
 
     @property
     def _docker(self) -> Docker:
-        """The `Docker` command runner, which is looked up on first use."""
         if self._found is None:
             self._found = Docker.find(os.environ)
         return self._found
@@ -136,7 +135,6 @@ class Compose:
         return ["compose", "--project-name", project(self._home), "--file", str(self._home.compose_file)]
 
     def _run_docker_compose(self, *arguments: str, seconds: float) -> str:
-        """Run `docker compose` on this network's project with a timeout, and return its standard output."""
         return self._docker.run(*self._compose_arguments(), *arguments, seconds=seconds)
 
     def _container_ids(self) -> list[str]:

@@ -18,7 +18,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.program import Container, Program
 from fabric_fl.network.supervision import LOG_FILES, LOG_MEGABYTES, STOP_SECONDS
 
-# The official images declare volumes there, which would pile up unnamed; nothing is kept in them.
+# The official images declare these unused paths as volumes. A tmpfs on each keeps anonymous volumes from piling up.
 _UNUSED = ("/etc/hyperledger/fabric", "/var/hyperledger")
 
 
@@ -61,7 +61,7 @@ def _compose_service(home: Home, program: Program, container: Container) -> dict
         "tmpfs": ["/tmp", *_UNUSED],  # noqa: S108 -- the container's own
         "cap_drop": ["ALL"],
         "security_opt": ["no-new-privileges:true"],
-        # Docker's own back-off: 0.1 s, doubled up to a minute
+        # Docker waits 0.1 s before a restart, and doubles the wait up to a minute.
         "restart": "unless-stopped",
         "stop_signal": "SIGTERM",
         "stop_grace_period": f"{STOP_SECONDS}s",

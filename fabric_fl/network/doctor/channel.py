@@ -109,5 +109,4 @@ def _check_endorsement(profile: ConnectionProfile) -> tuple[Finding, ...]:
 
 
 def _query_own_peer(profile: ConnectionProfile, chaincode: str, *arguments: str | bytes) -> bytes:
-    """Run a chaincode query on the organisation's own peer, and return the response."""
     return query_peer(profile.peer, profile.identity, profile.participant.channel, chaincode, *arguments)

@@ -59,7 +59,7 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
     for head in [head for head in ledger.records(Head) if head.status == RUNNING]:
         status = ledger.status(head.task)
         task, name = status.task, name_of(status.task)
-        # Jobs leave the optional tasks for benefit and curves on purpose if another member does not join them.
+        # Skip follow-up tasks (survival curves, benefit): a job leaves them if another member does not join.
         if follows_result(task) or msp_id not in (task.sponsor, *task.trainers, *status.round.validators):
             continue
         if (stop := stopped(ledger, status)) is not None:

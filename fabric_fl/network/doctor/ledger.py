@@ -31,7 +31,7 @@ from hlf.gateway.peer import channel_config, query_peer
 from hlf.osutil import http_client
 from hlf.profile import ConnectionProfile
 
-_SKEW_SECONDS = 60.0  # Fabric itself refuses proposals from 15 minutes on
+_SKEW_SECONDS = 60.0  # Fabric rejects requests only at a skew of 15 minutes.
 _MAX_LAG_BLOCKS = 10
 
 

@@ -79,5 +79,4 @@ def version(path: Path) -> tuple[int, ...]:
 
 
 def _format_version(version_: tuple[int, ...]) -> str:
-    """Format a version tuple such as (2, 5, 1) as "2.5.1"."""
     return ".".join(map(str, version_))

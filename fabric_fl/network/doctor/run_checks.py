@@ -135,7 +135,7 @@ def _check_stores(place: Home, plan: Plan) -> list[Finding]:
     behind_nat = {url: store.local_url for url, store in served.items() if store.local_url != url}
     for file, settings in participants.items():
         url = published_url(plan, place, file.parent.name)
-        if url is not None and not GUEST_URL.fullmatch(url):  # A guest writes where the others read.
+        if url is not None and not GUEST_URL.fullmatch(url):  # A guest uploads directly to its published URL.
             findings += stores.check_published(settings, url, behind_nat.get(url), is_served=url in served)
         findings += stores.check_encryption(settings, url)
     return list(dict.fromkeys(findings))

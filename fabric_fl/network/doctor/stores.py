@@ -94,7 +94,7 @@ def check_published(
         settings: The organisation's participant.json.
         url: The address from which the others read its store.
         local_url: If the store runs here behind NAT, its address on this machine; otherwise None.
-        is_served: Whether the members' store answers at `url`, and not a web server with its own rules.
+        is_served: Whether fabric-fl's members-only store server answers at `url`, rather than another web server.
     """
     try:
         if not (own := own_store(settings)).has(_SAMPLE_DIGEST):

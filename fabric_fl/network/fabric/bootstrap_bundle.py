@@ -122,7 +122,6 @@ def _has_certificates(authority: Authority, topology: Topology, layout: Layout) 
 
 
 def _orderer_tls_certificate_path(orderer: str, layout: Layout) -> Path:
-    """Return the path of an orderer's TLS server certificate."""
     return layout.node(orderer) / "tls" / "server.crt"
 
 
@@ -227,7 +226,6 @@ def _parse_pem_certificate(text: str, description: str) -> x509.Certificate:
 
 
 def _check_certificate_not_expired(certificate: x509.Certificate, description: str) -> None:
-    """Raise `ExchangeError` if a certificate has expired. `description` names the certificate in the message."""
     if certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
         raise ExchangeError(f"{description} expired on {certificate.not_valid_after_utc:%Y-%m-%d}")
 
@@ -260,7 +258,7 @@ def store_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, 
         )
     founded = config_of(block)
     members = founded.channel_group.groups["Application"].groups
-    # A machine that runs only orderers has no member here, and is a founder, too.
+    # A machine that runs only orderers has no application organisation, but counts as a founder.
     if not plan.organisations or any(organisation.msp_id in members for organisation in plan.organisations):
         _check_agreed(founded, plan, topology, layout, tools)
     else:

@@ -8,7 +8,7 @@ from fabric_fl.network.fabric.topology import Authority
 
 REGISTRAR = "registrar"
 TLS_CERTIFICATE = "tls-cert.pem"
-"""The CA's own TLS certificate, of which it makes a new one at its start if the file is missing."""
+"""The CA's own TLS certificate. If the file is missing, the CA issues a new one when it starts."""
 CERTIFICATE_HOURS = 8760  # a year, Fabric CA's own default
 
 
@@ -23,7 +23,7 @@ def render(authority: Authority, secret: str) -> str:
         {
             "port": authority.listen.port,
             "address": authority.listen.host,
-            # no certificate is named: the CA issues its own for the hosts of csr
+            # No certificate file is set, so the CA issues its own, for the hosts in the `csr` section.
             "tls": {"enabled": True},
             "ca": {"name": authority.name},
             "registry": {
@@ -62,7 +62,7 @@ def render(authority: Authority, secret: str) -> str:
                 "hosts": list(authority.hosts),
                 "ca": {"expiry": "131400h", "pathlength": 0},
             },
-            # a wrong secret locks an identity out instead of being tried for ever
+            # Repeated wrong secrets lock an identity, which stops guessing.
             "cfg": {"identities": {"passwordattempts": 10}},
             "operations": {"listenAddress": str(authority.operations)},
         },

@@ -19,7 +19,7 @@ from fabric_fl.network.fabric.proxy import proxy_environment
 from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
 
-_STALLED_SECONDS = 90.0  # longer than a peer waits for private data that a block names and nobody has any more
+_STALLED_SECONDS = 90.0  # longer than a peer waits for a block's private data if that data is lost
 _SECONDS_PER_BLOCK = 1.0  # generous: a peer on a busy machine fetched 15 blocks a second
 _NOT_A_MEMBER_YET = "access denied"
 _UPDATE_SECONDS = 60.0
@@ -141,7 +141,7 @@ class ChannelJoiner:
                 if dead := self._startup_error():
                     raise NotReadyError(dead) from error
                 current_height, why = int(reported() or 0), f": {error.message}"
-                if not current_height and _NOT_A_MEMBER_YET in error.output:  # its progress cannot be seen
+                if not current_height and _NOT_A_MEMBER_YET in error.output:  # The peer's progress is not visible yet.
                     patience += height * _SECONDS_PER_BLOCK
             else:
                 current_height, why = json.loads(answer.partition("Blockchain info:")[2])["height"], ""
@@ -173,7 +173,7 @@ class ChannelJoiner:
             *("--client-cert", admin / "server.crt"),
             *("--client-key", admin / "server.key"),
         )
-        # a refusal is not a failure to osnadmin: its exit code is 0
+        # osnadmin exits with 0 even if the orderer rejects the request, so read the HTTP status.
         match = re.search(r"Status: (\d+)", answer)
         return int(match.group(1)) if match else 0, answer
 

@@ -25,7 +25,7 @@ def write_folders(consortium: Consortium, topology: Topology, home: Home, own: S
     names = [organisation.name for organisation in consortium.organisations]
     for name in own:
         members = [_member_connection_details(other, topology, layout, with_secret=other == name) for other in names]
-        # its own orderers first: they are the nearest
+        # List the organisation's own orderers first, because they are the nearest.
         orderers = [
             Server(
                 orderer.name,

@@ -123,8 +123,8 @@ def guests_of(config: configtx_pb2.Config) -> list[str]:
 def keeping_guests_out(change: Change, endorsement: str) -> Change:
     """Return a function that changes the members, and then lets only those with peers count in the majorities.
 
-    Fabric's implicit policies, such as MAJORITY Endorsement, count every member. So while a channel has guests, these
-    policies name the other members instead. A policy that names members by hand stays.
+    Fabric's implicit policies, such as MAJORITY Endorsement, also count guests, the members without peers. So while a
+    channel has guests, these policies list the other members instead. A custom signature policy is left unchanged.
 
     Args:
         change: Admits or dismisses a member.

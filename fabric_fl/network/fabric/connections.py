@@ -69,6 +69,5 @@ def _connection_file_path(name: str, organisation: str, layout: Layout) -> Path:
 
 
 def _write_connection_file(path: Path, connection: dict[str, object]) -> None:
-    """Write a chaincode's connection settings as a JSON file that only its owner can read."""
     make_private(path.parent)
     write_atomically(path, json.dumps(connection, indent=2), mode=PRIVATE)

@@ -16,7 +16,7 @@ from fabric_fl.network.program import Container, Program
 from fl_chaincode.release import rules_digest
 
 CHAINCODE_IMAGE = "fabric-fl-chaincode"
-_DIGITS = 16  # of the rules' digest in the image's tag
+_DIGITS = 16  # hex digits of the contract's source digest in the image's tag
 
 
 def with_containers(

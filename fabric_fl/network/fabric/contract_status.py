@@ -25,7 +25,7 @@ class ContractStatus:
         upgrade: The version that this machine has approved, and that awaits a majority; None if there is none.
         approved: Names of the organisations that have approved `upgrade`, or else `running`.
         missing: Names of those that have not.
-        is_served: Whether this machine has the rules of the committed version.
+        is_served: Whether this machine has the contract's code for the committed version.
     """
 
     running: str

@@ -93,5 +93,4 @@ def _sign_certificate(
 
 
 def _x509_name(common_name: str) -> x509.Name:
-    """Return an X.509 name that consists of a common name only."""
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])

@@ -1,8 +1,8 @@
 """Fabric's chaincode lifecycle: install, approve and commit a chaincode with the `peer` program.
 
 Each step first queries the current state, so deployment is idempotent and can be resumed. The sequence number is raised
-if an organisation has approved a different package, or if its peers have lost their approval. It cannot approve the
-same sequence again, because Fabric compares with the lost record.
+if an organisation has approved a different package, or if its peers have lost their approval. In the latter case,
+Fabric rejects a second approval of the same sequence, because the ledger still has the hash of the lost one.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class Deployment:
         self.install(package)
         definition = self.committed(package.name)
         if (committed := definition.sequence) and package.source and definition.version != package.version:
-            return committed  # Another machine has just committed other rules. Only `propose` replaces rules.
+            return committed  # Another machine has just committed another version. Only `propose` replaces it.
         approved = self._approved_package_ids(package, committed)
         upgrade = (
             committed == 0
@@ -162,7 +162,6 @@ class Deployment:
             list(pool.map(lambda peer: retry_until(partial(install, peer), self.deadline, self.startup_error), peers))
 
     def _installed_package_ids(self, peer: Peer) -> set[str]:
-        """Return the IDs of the chaincode packages that are installed on a peer."""
         answer = json.loads(self._run_peer_as_admin(peer, "lifecycle", "chaincode", "queryinstalled", "-O", "json"))
         return {chaincode["package_id"] for chaincode in answer.get("installed_chaincodes", ())}
 
@@ -211,7 +210,7 @@ class Deployment:
             try:
                 return "yes" if any(self._approvals(self._own_first_peers[0], definition).values()) else "no"
             except ToolError as error:
-                if _REFUSED in error.output:  # A definition was committed in this moment.
+                if _REFUSED in error.output:  # A definition was committed meanwhile.
                     return "yes" if self.committed(package.name).version == package.version else "no"
                 raise
 
@@ -244,7 +243,7 @@ class Deployment:
                     *next(orderers),
                 )
             except ToolError:
-                if self._approved_package_id(peer, package, sequence) == package.id:  # by an interrupted attempt
+                if self._approved_package_id(peer, package, sequence) == package.id:  # An earlier attempt succeeded.
                     return ""
                 raise
 
@@ -280,7 +279,7 @@ class Deployment:
             ToolError: Fewer than the majority that the channel's policy requires have approved.
         """
         firsts = _first_peers(self.topology)
-        if self.own is None:  # all have approved just now
+        if self.own is None:  # This machine has just approved for all organisations.
             return firsts
         approvals = self._approvals(peer, definition)
         lacking = [peer.organisation for peer in firsts if not approvals.get(peer.msp_id)]
@@ -325,7 +324,6 @@ class Deployment:
         ]
 
     def _definition_arguments(self, package: Package, sequence: int, policy: str | None) -> list[str | Path]:
-        """Return the `peer` arguments that specify a chaincode definition: name, version, sequence and policy."""
         arguments: list[str | Path] = ["-C", self.channel, "-n", package.name, "-v", package.version]
         return [*arguments, "--sequence", str(sequence), *(["--signature-policy", policy] if policy else [])]
 
@@ -335,11 +333,9 @@ class Deployment:
         return (orderer_arguments(each, self.topology, Layout.of(self.home)) for each in itertools.cycle(orderers))
 
     def _root_certificate_path(self, organisation: str) -> Path:
-        """Return the path of the root certificate of an organisation's CA."""
         return Layout.of(self.home).ca_certificate(self.topology.authority(organisation).name)
 
     def _run_peer_as_admin(self, peer: Peer, *arguments: str | Path) -> str:
-        """Run Fabric's `peer` program as the administrator of a peer's organisation, and return its output."""
         return self.tools.run("peer", *arguments, environment=admin_environment(self.home, peer))
 
 

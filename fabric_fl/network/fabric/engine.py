@@ -83,7 +83,7 @@ class FabricEngine:
         """
         layout = Layout.of(home)
         version = nodes_version(self._tools, plan.consortium, self.runtime)
-        # The capability's name is plain text in the block. Without this check, the nodes would panic.
+        # Fabric 2 nodes would panic on the capability V3_0, whose name is plain text in the genesis block.
         if version < (3, 0) and layout.genesis.exists() and b"\n\x04V3_0" in layout.genesis.read_bytes():
             raise EngineError(
                 f"this channel was founded with Fabric 3, and cannot run on Fabric {version[0]}.{version[1]}",
@@ -188,7 +188,7 @@ class FabricEngine:
         )
         serve(served)
         if served.upgrade is not None and upgrade is None and self._runnable(plan, home, served) != served:
-            # The peers endorse again only with the new rules, so `up` has to wait for them.
+            # The committed contract cannot run here, so `up` must wait until the upgrade is committed.
             sequence = deployment.committed(installed.package.name).sequence
             if deployment.propose(served.upgrade.package, sequence + 1, wait=True):
                 serve(served := Served(served.upgrade))

@@ -152,7 +152,7 @@ def enrol_all(authority: Authority, wanted: list[Enrolment], layout: Layout) -> 
             signer = client.enroll(enrolment.enrollment_id, secret, profile="tls", hosts=enrolment.hosts)
             _write_tls(enrolment.tls, root, signer)
         elif enrolment.tls is not None and not enrolment.is_done():
-            # The key stays, because the channel knows an orderer by it. The others may still use the former names.
+            # Keep the key, by which the channel identifies an orderer, and the old host names, which may be in use.
             certificate, key = enrolment.tls / "server.crt", read_key(enrolment.tls / "server.key")
             hosts = tuple(dict.fromkeys((*enrolment.hosts, *hosts_of(certificate))))
             signer = client.enroll(enrolment.enrollment_id, secret, profile="tls", hosts=hosts, key=key)

@@ -145,7 +145,7 @@ def _application_organisation_entries(consortium: Consortium, layout: Layout) ->
             "Name": organisation.msp_id,
             "ID": organisation.msp_id,
             "MSPDir": str(layout.msp(organisation.name)),
-            # in the genesis block, so that gossip crosses organisations from the first second
+            # Set in the genesis block, so that gossip between organisations works from the start.
             "AnchorPeers": [{"Host": organisation.peers[0].host, "Port": organisation.peers[0].port}],
             "Policies": {
                 "Readers": _signature_policy(
@@ -177,10 +177,8 @@ def _meta_policies() -> dict[str, dict[str, str]]:
 
 
 def _implicit_meta_policy(rule: str) -> dict[str, str]:
-    """Return a configtx.yaml policy of type ImplicitMeta with a rule such as "MAJORITY Admins"."""
     return {"Type": "ImplicitMeta", "Rule": rule}
 
 
 def _signature_policy(rule: str) -> dict[str, str]:
-    """Return a configtx.yaml policy of type Signature with this rule."""
     return {"Type": "Signature", "Rule": rule}

@@ -190,7 +190,7 @@ def _work_folder(cache: Path) -> Iterator[Path]:
     cache.mkdir(parents=True, exist_ok=True)
     with (cache / ".lock").open("w") as lock:
         portability.lock(lock, wait=True)
-        for leftover in cache.glob(f"{_PARTIAL}*"):  # of an installation that was killed
+        for leftover in cache.glob(f"{_PARTIAL}*"):  # left by an installation that was killed
             shutil.rmtree(leftover)
         with tempfile.TemporaryDirectory(prefix=_PARTIAL, dir=cache) as work:
             yield Path(work)
@@ -316,5 +316,4 @@ def _check_programs(archive: Archive, folder: Path) -> None:
 
 
 def _installation_error(message: str, remedy: str = _TRY_AGAIN) -> EngineError:
-    """Return the `EngineError`, with a remedy, for a failed download or installation of Fabric."""
     return EngineError(message, code="FL-NETWORK-INSTALL", remedy=remedy)

@@ -16,7 +16,7 @@ from fabric_fl.network.errors import NetworkError
 from fl_chaincode.release import rules_digest, version_of
 
 VERSION = "1.0"
-"""The version of other chaincodes, of devnet's definitions, and of the contract up to 0.3.0."""
+"""The fixed definition version: for other chaincodes, on devnet, and for the contract of fabric-fl 0.3.0 or earlier."""
 BUILDER = Path(__file__).parent / "ccaas_builder"
 
 
@@ -28,7 +28,7 @@ class Package:
         name: The chaincode's name.
         content: The bytes that peers install.
         version: The version of its definition.
-        source: The digest of its rules; "" for another chaincode than the contract.
+        source: The digest of the contract's source code; "" for any other chaincode.
     """
 
     name: str

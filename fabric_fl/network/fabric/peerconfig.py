@@ -85,7 +85,7 @@ def settings(peer: Peer, topology: Topology, directory: str, builder: str, versi
             "networkId": "fabric-fl",
             "listenAddress": str(peer.listen),
             "address": address,
-            # for chaincode that the peer starts itself, of which there is none
+            # Unused: only chaincode that the peer itself launches connects here.
             "chaincodeListenAddress": "127.0.0.1:0",
             "localMspId": peer.msp_id,
             "localMspType": "bccsp",
@@ -155,7 +155,7 @@ def settings(peer: Peer, topology: Topology, directory: str, builder: str, versi
                 {"name": "fabric-fl-ccaas", "path": builder, "propagateEnvironment": ["FABRIC_FL_CCAAS"]},
             ],
             "installTimeout": "60s",
-            # a process that registers under another id is noticed after this time
+            # A chaincode process that registers under the wrong ID fails after this time.
             "startuptimeout": "10s",
             "executetimeout": "30s",
             "mode": "net",

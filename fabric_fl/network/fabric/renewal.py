@@ -36,9 +36,9 @@ from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.polling import poll_until
 
 SOON = datetime.timedelta(days=30)
-_SECONDS = 120.0  # for one node to serve again
+_SECONDS = 120.0  # for a restarted node to respond
 _PAUSE_SECONDS = 0.2
-_ROUNDING_SECONDS = 2.0  # a program's start is known to the second
+_ROUNDING_SECONDS = 2.0  # A process's start time is known only to the second.
 
 
 @dataclass(frozen=True)
@@ -77,7 +77,7 @@ def renew(
     place, until = Home.at(home), datetime.datetime.now(datetime.UTC) + within
     plan = load(place)
     if plan.engine == "devnet":
-        return Renewal((), (), ())  # its certificates last ten years
+        return Renewal((), (), ())  # Devnet's certificates last ten years.
     for member in plan.guests:
         files = tuple(str(file.relative_to(place.root)) for file in guest.renew_identities(place, member, until))
         return Renewal(files, (), (member.name,) if files else ())

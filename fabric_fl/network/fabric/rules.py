@@ -1,7 +1,8 @@
 """Keep a copy of the contract's rules for each digest, so that installing a release changes nothing that runs.
 
-`.network/fabric/contract/DIGEST` holds the chaincode package and the source that belongs to it. `served.json` names the
-copies that have a process: that of the committed definition, and that of an upgrade which awaits its majority.
+"Rules" are one version of the contract's source code, identified by its digest. `.network/fabric/contract/DIGEST` holds
+that source and its chaincode package. `served.json` names the copies that have a process: that of the committed
+definition, and that of an upgrade which awaits its majority.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class Rules:
 
     Attributes:
         package: Its chaincode package.
-        python: For rules up to 0.3.0, which have no copy, the interpreter whose installed contract runs; otherwise "".
+        python: The interpreter whose installed contract runs, for releases up to 0.3.0, which kept no copy; else "".
     """
 
     package: Package

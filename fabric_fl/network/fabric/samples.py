@@ -197,7 +197,7 @@ class _Lifecycle:
                 "--tlsRootCertFiles",
                 each.folder / "tls/ca.pem",
             ]
-        # The last approver's peer certainly has every approval. The others each need only their own.
+        # Commit through the last approver's peer, the only one that is certain to have every approval.
         self._submit(organisations[-1], "commit", *definition, *endorsers)
 
     def _submit(self, organisation: _Organisation, *arguments: str | Path) -> None:

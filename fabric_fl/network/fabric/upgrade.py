@@ -1,7 +1,7 @@
 """Decide which rules of the contract a machine approves and serves.
 
-An organisation approves only rules that it has. The process of an approved upgrade runs beside the current one, and
-Fabric calls it from the block that commits its definition.
+"Rules" are one version of the contract's source code. An organisation approves only rules that it has. The process of
+an approved upgrade runs beside the current one, and Fabric switches to it once its definition is committed.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def deploy_contract(
         upgrade = installed
     if upgrade is None:
         return Served(current)
-    deployment.install(upgrade.package)  # Its peers can only then be told where the process is.
+    deployment.install(upgrade.package)  # The process's address can be given only to peers that have the package.
     serve(Served(current, upgrade))
     return Served(upgrade) if deployment.propose(upgrade.package, committed.sequence + 1) else Served(current, upgrade)
 
@@ -91,7 +91,8 @@ def _follow_committed(
     rules = next((each for each in known if each.package.version == committed.version), None)
     if rules is None:
         return None
-    if not rules.has_copy:  # The definition does not say which rules it means, so only an earlier approval counts.
+    # Up to 0.3.0, the version names no digest, so only an earlier approval identifies the rules.
+    if not rules.has_copy:
         return rules if deployment.has_approved(rules.package, committed.sequence) else None
     if rules not in served:
         serve(Served(rules, served.upgrade))

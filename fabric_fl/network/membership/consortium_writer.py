@@ -159,7 +159,6 @@ def _member_yaml_lines(member: Organisation | Guest, indent: int) -> list[str]:
 
 
 def _yaml_flow_list(values: tuple[Any, ...]) -> str:
-    """Format values as a one-line YAML list of strings, such as `[a, b]`."""
     return f"[{', '.join(_scalar(str(value)) for value in values)}]"
 
 

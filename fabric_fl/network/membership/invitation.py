@@ -60,7 +60,8 @@ class Invitation:
         msp_id: MSP ID of the signer.
         certificate: Certificate of the signing administrator, in PEM.
         signature: Signature over all other fields, in base64.
-        config: The channel's newest configuration block, in base64, which a guest pins; "" on devnet.
+        config: The channel's newest configuration block, in base64, which a guest (a member without peers) keeps as its
+            trust anchor; "" on devnet.
         store: URL of the inviting member's store if guests can upload into it; otherwise "".
     """
 
@@ -238,7 +239,6 @@ def six_words(text: str) -> tuple[str, ...]:
 
 
 def _canonical_json(record: Mapping[str, Any]) -> str:
-    """Serialise a dictionary as compact JSON with sorted keys."""
     return json.dumps(record, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
 
 
@@ -263,7 +263,6 @@ def _parse_invitation_or_request(content: bytes, kind: str) -> dict[str, Any]:
 
 
 def _require_string(value: Any) -> str:
-    """Return a JSON value unchanged if it is a string; otherwise raise `TypeError`."""
     if not isinstance(value, str):
         raise TypeError(value)
     return value

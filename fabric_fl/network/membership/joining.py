@@ -316,7 +316,7 @@ class Newcomer:
             try:
                 if self.is_admitted(request):
                     return
-            except NotReadyError as error:  # they may be switched off for a while
+            except NotReadyError as error:  # The members' orderers may be down for a while.
                 if error.message != last_message:
                     self._notify(f"{error.message}. {error.remedy}")
                 last_message = error.message

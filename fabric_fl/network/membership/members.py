@@ -128,7 +128,6 @@ class Members:
 
     @cached_property
     def _channel_members(self) -> ChannelMembers:
-        """A `ChannelMembers` object, which reads and changes the Fabric channel's membership as this member."""
         return ChannelMembers(self._home.root)
 
     def invite(
@@ -180,7 +179,6 @@ class Members:
         return invitation
 
     def _invitation_path(self, digest: str) -> Path:
-        """Return the path of this member's stored copy of the invitation with this digest."""
         return self._profile.folder / _INVITATIONS / f"{digest}.fl"
 
     def receive_request(self, content: str | bytes, *, by_stranger: bool = False) -> MembershipProposal:
@@ -220,7 +218,6 @@ class Members:
         return self._unvoted_proposal(request)
 
     def _join_request_path(self, digest: str) -> Path:
-        """Return the path at which the join request that answers an invitation is stored."""
         return self._invitation_path(digest).with_suffix(".request")
 
     def _unvoted_proposal(self, request: Request) -> MembershipProposal:
@@ -251,7 +248,6 @@ class Members:
         ]
 
     def _membership_motions(self) -> list[Motion]:
-        """Return the ledger's motions to admit or dismiss an organisation."""
         return [motion for motion in self._ledger.motions() if motion.kind in ON_THE_CHANNEL]
 
     def _unreadable_motions(self) -> list[tuple[Motion, str]]:
@@ -319,7 +315,7 @@ class Members:
         operator = self._checked_operator(request)
         if self._on_fabric and not inside and not self.has_agreed(question):
             address_check.reject_private_addresses(request.entry)
-        if inside:  # a vote after the majority is not recorded on the ledger
+        if inside:  # Save the confirmation locally, because the ledger does not record a vote after the majority.
             make_private(self._confirmation_path(request).parent)
             write_atomically(self._confirmation_path(request), request.text, mode=PRIVATE)
         signature = None
@@ -335,7 +331,8 @@ class Members:
     def _checked_operator(self, request: Request) -> str | None:
         """Return the MSP ID of a guest's operator, after checking what the guest has pinned; None for other newcomers.
 
-        A guest has its configuration block from the inviting member only, so each voter vouches for it.
+        A guest has no peer, and trusts ("pins") the configuration block in its invitation. That block comes from the
+        inviting member only, so each voter compares it with its own peer's.
 
         Raises:
             InvitationError: The guest has another block than this member's peer, or the network cannot have guests.
@@ -362,7 +359,7 @@ class Members:
                 f"{request.name} was given other certificates of the members than the channel has",
                 remedy=f"Do not agree. Call {request.name}, say that its invitation is false, and invite it yourself.",
             )
-        # From an old configuration, a former majority could lead the guest to roots that the channel never had.
+        # If the pinned block were outdated, a former majority could sign updates that give the guest false root CAs.
         then, now = ChannelConfig.from_block(block), ChannelConfig.from_block(newest)
         operators = [set(each.organizations) - set(guests_of(each.config)) for each in (then, now)]
         if operators[0] != operators[1] and request.entry.msp_id not in now.organizations:
@@ -464,7 +461,7 @@ class Members:
         Returns:
             For each change that cannot be completed yet, a sentence that says what it is waiting for.
         """
-        if self._is_guest:  # It learns of new members from the ledger.
+        if self._is_guest:  # A guest learns of new members from the ledger.
             return []
         known = [member.msp_id for member in load(self._home).consortium.members]
         gone = {each.msp_id for each in self._ledger.participants() if each.status != ACTIVE}
@@ -535,7 +532,7 @@ class Members:
             return ""
         command = f"fabric-fl consortium agree {newcomer.msp_id} --inside"
         if isinstance(newcomer, Guest):
-            if motion.operator not in consortium.msp_ids:  # Its operator has left.
+            if motion.operator not in consortium.msp_ids:  # The guest's operator has left.
                 return ""
             share = GUEST_URL.fullmatch(newcomer.blobs)
             if share and share["operator"] == self._profile.msp_id and not self._has_agreed_to(motion, request):

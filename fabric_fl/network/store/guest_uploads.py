@@ -1,7 +1,8 @@
 """Receive guests' uploads into an operator's folder of blobs, in parts, each guest within its quota.
 
-A blob gets its name only after its digest has been checked, so a guest can neither replace nor delete anything. The
-folder `.guests/MSP` holds a guest's unfinished uploads, its notes, and an empty file for each blob that it has added.
+A guest is a member without servers, which stores its blobs with another member, its operator. A blob gets its name only
+after its digest has been checked, so a guest can neither replace nor delete anything. The folder `.guests/MSP` holds a
+guest's unfinished uploads, its notes (the heartbeats of its jobs), and an empty file for each blob that it has added.
 """
 
 from __future__ import annotations

@@ -68,7 +68,8 @@ class Readers:
     def identify(self, certificate: bytes) -> list[Identity]:
         """Return the readers that have this certificate (DER); none if it is revoked, or not of a present member.
 
-        A TLS context cannot forget a root, and a connection can outlast a change. So this check decides each request.
+        Call this for every request: a root CA cannot be removed from a TLS context, and an open connection can outlast
+        a change of members.
         """
         assert self._config is not None
         return [] if self._is_refused else readers_with(self._config, ssl.DER_cert_to_PEM_cert(certificate).encode())
@@ -77,8 +78,9 @@ class Readers:
         reported = None
         while True:
             try:
-                profile = ConnectionProfile.load(self._profile)  # Its certificate may have been replaced.
-                # The stream opens first, so that no change falls between the query and its start.
+                # Reload: the client's certificate may have been renewed.
+                profile = ConnectionProfile.load(self._profile)
+                # Open the block stream before querying the configuration, so that no change is missed.
                 with (
                     connect(profile) as gateway,
                     gateway.network(profile.participant.channel).filtered_block_events() as blocks,

@@ -72,7 +72,7 @@ class ServedStore:
         return Program(
             self.name,
             (sys.executable, "-m", "fabric_fl.cli", "store", "serve", *arguments),
-            # A change of this variable restarts the server, which then has its certificate for the new address.
+            # This variable changes once the certificate for a new address exists, which restarts the server.
             {"FABRIC_FL_STORE": self.url if self.enrolment(layout).is_done() else ""},
             {f"{self.organisation.name}.blobs": self.placement.local},
         )

@@ -120,7 +120,7 @@ class _Store:
         quotas = json.loads(self._quotas.read_text()) if self._quotas is not None else {}
         if (guest := path["guest"]) not in senders or guest not in quotas:
             raise web.HTTPForbidden(text=f"{' or '.join(senders)} may not upload to this address.")
-        async with self._turns[guest]:  # limits the memory that a guest can take
+        async with self._turns[guest]:  # Limit the parts that one guest has in memory at a time.
             data = await asyncio.wait_for(request.read(), _PART_S)
             try:
                 offset = await asyncio.to_thread(self._store, request, path, data, quotas[guest])

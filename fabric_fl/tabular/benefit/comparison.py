@@ -260,6 +260,5 @@ def _record_attempt(private: Path, holdout: HoldoutPredictions, terms: DataSpec 
 
 
 def _ordinal(number: int) -> str:
-    """Format a number as an English ordinal, such as "2nd" or "11th"."""
     ending = "th" if number % 100 in (11, 12, 13) else {1: "st", 2: "nd", 3: "rd"}.get(number % 10, "th")
     return f"{number}{ending}"

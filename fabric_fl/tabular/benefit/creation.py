@@ -60,7 +60,7 @@ def why_no_benefit(ledger: FLLedger, task: Task) -> str:
     if len(benefit_id(task.id)) > LONGEST_ID:
         return f"The combined benefit is not computed: its ID would exceed {LONGEST_ID} characters."
     benefit_task = Question(ledger, task.id).benefit
-    if benefit_task is None:  # The model's number makes no difference here.
+    if benefit_task is None:  # Draft the task only to compare its settings; any model number will do.
         spec = with_newest_versions(benefit_spec(task, 1), None)
         benefit_task = specification("task", canonical.encode(dict(spec)).decode())
     elif ledger.round(benefit_task.id, 1).status != WAITING:

@@ -87,7 +87,7 @@ class HoldoutPredictions:
             if held is not None and held.schema.group is not None and len(held) == len(labels):
                 people, who = held.by_group(), _GROUP_NOUNS.get(id_header_rank(held.schema.group.name), "groups")
         if isinstance(own, Ridge):
-            assert kept is not None  # it was fitted to the same table
+            assert kept is not None  # A `Ridge` is only ever fitted to a table.
             by_own = own.predict(kept.x[:])
         else:
             by_own, _ = predict(own)

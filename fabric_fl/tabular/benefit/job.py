@@ -38,7 +38,7 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
         return ""
     if member.msp_id in benefit_task.trainers:
         predictions, held, table = None, None, member.table
-        if type(table) is OwnTable and record.data is not None:  # devices would have to train once more
+        if type(table) is OwnTable and record.data is not None:  # Devices are skipped: they would have to train again.
             try:
                 held = table.parts(DataSpec.from_text(record.data).schema)[1]
                 if held is not None:

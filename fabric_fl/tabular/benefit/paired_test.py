@@ -178,6 +178,5 @@ def _percent(share: float) -> str:
 
 
 def _two_significant_digits(number: int) -> int:
-    """Round a non-negative integer to two significant digits, such as 1234 to 1200."""
     power = 10 ** max(0, len(str(number)) - 2)
     return int(round(number / power) * power)

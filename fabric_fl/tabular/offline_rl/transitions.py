@@ -60,7 +60,7 @@ class Log(NamedTuple):
 def _load_npz(path: Path) -> list[Array]:
     """Load logged transitions from an .npz file, as arrays of state, action, reward, next state and any end flags."""
     try:
-        with np.load(path, allow_pickle=False) as arrays:  # a log is data, never code
+        with np.load(path, allow_pickle=False) as arrays:  # Unpickling could run code from the file.
             return [arrays[name] for name in Log._fields if name != "end" or name in arrays]
     except (OSError, ValueError, KeyError, EOFError, TypeError, AttributeError) as error:
         raise DataError(f"{path} is not a log: {error}", code="FL-DATA-FILE", remedy=_REMEDY) from error
@@ -83,7 +83,7 @@ def _validate_log_arrays(arrays: dict[str, Array]) -> dict[str, Array]:
         raise DataError(f"the parts of the log have different lengths: {listing}", code="FL-DATA-SHAPE")
     if not lengths["state"]:
         raise DataError("the log has no steps", code="FL-DATA-EMPTY")
-    if arrays["state"].ndim == 1:  # one number describes a situation
+    if arrays["state"].ndim == 1:  # Each state is a single number.
         arrays |= {name: arrays[name].reshape(len(arrays[name]), -1) for name in ("state", "next_state")}
     if arrays["state"].ndim != 2 or arrays["state"].shape != arrays["next_state"].shape:
         shapes = " and ".join(str(list(arrays[name].shape)) for name in ("state", "next_state"))

@@ -48,7 +48,7 @@ class WelcomePage(NonRefreshingPage):
     template = "login_invited.html"
 
     word: str
-    """The secret of the invitation."""
+    """The secret token in the invitation's link."""
     link: str
     """The invitation's link, without its host."""
     colleague: Colleague
@@ -173,5 +173,4 @@ def login_routes(authenticator: Authenticator, pages: Pages, rules: AccessRules)
 
 
 def _login_error_response(error: FabricFLError, status: int = 403) -> JSONResponse:
-    """Return a JSON response with a failed log-in's error code, message and remedy, by default with status 403."""
     return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, status)

@@ -143,7 +143,7 @@ class SecurityMiddleware:
         scheme, _, token = headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer":
             return token.strip(), True
-        # Other programs on this host set cookies, too, and the standard library stops at one that it cannot read.
+        # Not `http.cookies`, which stops at the first malformed cookie, such as one of another program on this host.
         return cookie_parser("; ".join(headers.getlist("cookie"))).get(self._cookie, ""), False
 
     async def _is_of_another_user(self, scope: Scope, session: str) -> bool:
@@ -294,5 +294,4 @@ def _replay_body(body: bytes, receive: Receive) -> Receive:
 
 
 def _error_json_response(status: int, code: str, message: str, remedy: str = "") -> JSONResponse:
-    """Return a JSON error response with this HTTP status, code and message; the remedy defaults to that of the code."""
     return JSONResponse({"code": code, "message": message, "remedy": remedy or _REMEDIES[code]}, status)

@@ -146,7 +146,6 @@ def _check_response(response: dict[str, Any], origin: str, challenge: bytes, kin
 
 
 def _signature_counter(response: dict[str, Any]) -> int:
-    """Return the signature counter from a WebAuthn response's authenticator data."""
     return int.from_bytes(_decode_field(response, "authenticatorData")[33:_AUTH_DATA_BYTES], "big")
 
 

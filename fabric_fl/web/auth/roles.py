@@ -58,7 +58,7 @@ def for_role(
             return cast(Response, await endpoint(request))
         return cast(Response, await run_in_threadpool(endpoint, request))
 
-    vars(guarded)["roles"] = (*roles, *["local"] * local)  # for the table of all routes
+    vars(guarded)["roles"] = (*roles, *["local"] * local)  # Tests read this to check every route's roles.
     return guarded
 
 

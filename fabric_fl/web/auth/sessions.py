@@ -38,8 +38,8 @@ _PASSKEY_SECONDS = 600
 """Browsers allow five minutes to find and unlock a device, and some take that as a hint only."""
 _TICKET_SECONDS = 60
 _KEY_BYTES = 32
-_COLLEAGUE = "colleague:"  # a prefix that no base64 certificate has
-_USER = "@"  # in a session, before the ID of the user to whom it is bound
+_COLLEAGUE = "colleague:"  # Marks a passkey user's session. A base64 certificate cannot start like this.
+_USER = "@"  # In a session token, precedes the operating-system user's ID to which the session is bound.
 
 
 @dataclass(frozen=True)
@@ -223,7 +223,6 @@ class Authenticator:
             raise LoginError("the challenge was answered before")
 
     def _new_passkey_session(self, colleague: Colleague, passkey: str) -> str:
-        """Return a new session token for an invited colleague who has logged in with the given passkey."""
         return self._new_session_token(f"{_COLLEAGUE}{colleague.id}:{passkey}")
 
     def _new_session_token(self, who: str) -> str:

@@ -23,7 +23,7 @@ from fabric_fl.web.charts.line_charts import round_numbers
 from fabric_fl.web.queries.results import WIDTH, Row, chart_layout
 
 _TICK_GAP = 17
-"""Percent of the width between two labelled times: numbers of four digits must fit side by side on a phone."""
+"""The least distance between two time labels, in per cent of the width, so that four digits fit on a phone."""
 _FEW_POINTS = 12
 _STYLES = ("line-0", "line-1", "line-2", "line-5", "line-4", "line-6")
 
@@ -374,7 +374,6 @@ def _few_points_note(curves: Curves, least: int) -> str:
 
 
 def _risk_interval_text(scale: Scale, risk: Estimate) -> str:
-    """Format a risk's confidence interval as "low to high"; "" if it has none."""
     return "" if risk.low is None or risk.high is None else f"{scale.digits(risk.low)} to {scale.digits(risk.high)}"
 
 
@@ -422,5 +421,4 @@ def _forest_rows(rows: Sequence[Row], findings: Findings | None, headline: Headl
 
 
 def _percent_of_plot_width(place: float) -> float:
-    """Convert a horizontal position in a chart to a percentage of the chart's width."""
     return round(100 * place / WIDTH, 2)

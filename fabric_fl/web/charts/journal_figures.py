@@ -15,7 +15,7 @@ from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.web.queries.results import Row, chart_layout
 from fabric_fl.web.rendering import environment
 
-_LABEL_WIDTH = 42  # letters in a line beside a forest plot
+_LABEL_WIDTH = 42  # Characters per line of a forest plot's labels.
 _LINE, _GAP = 15, 11
 _TOP = 34
 
@@ -29,7 +29,7 @@ class Figure:
     svg: str
 
     width = 640
-    """In pixels, as a page of A4 has room for it."""
+    """The figure's width in pixels, chosen to fit an A4 page."""
 
     @property
     def height(self) -> int:

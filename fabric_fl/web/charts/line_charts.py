@@ -184,7 +184,6 @@ def _lowest_and_highest_curves(curves: Mapping[str, _Points]) -> dict[str, _Poin
 
 
 def _metrics_in_display_order(metrics: Iterable[str], first: str) -> list[str]:
-    """Sort metric names for display: `first`, then the loss, then the others alphabetically."""
     return sorted(metrics, key=lambda metric: (metric != first, metric != "loss", metric))
 
 

@@ -12,7 +12,7 @@ from fl_chaincode.market_records import SETTLED
 from fl_chaincode.records import Offer, Order, Spending, Task, Transfer
 
 _TASKS = 8
-"""How many tasks with a reward budget are searched."""
+"""The most tasks with a reward budget that are searched for payments."""
 _TRADES = 500
 """How many of the consortium's newest transfers, orders and offers are searched."""
 

@@ -58,7 +58,6 @@ def market(reading: Snapshot) -> Market:
 
 
 def _total_tokens(reading: Snapshot, kind: type[Record]) -> int:
-    """Return the sum of the token amounts in all ledger records of one kind."""
     query = "SELECT coalesce(sum(json_extract(value, '$.amount')), 0) FROM record WHERE key >= ? AND key < ?"
     return int(reading.rows(query, *key_range(kind))[0][0])
 

@@ -11,7 +11,7 @@ from fabric_fl.web.queries.settlement_cache import until_next_settlement
 from fl_chaincode.records import Opening
 
 _OPENINGS = 3200
-"""About how many validators' figures a page reads."""
+"""Rounds are sampled so that a page reads about this many reports of metrics (one per validator and round)."""
 _MIN_ROUNDS, _MAX_ROUNDS = 30, 200
 
 
@@ -31,7 +31,7 @@ def measurements(reading: Snapshot, task: str) -> dict[int, RoundMetrics]:
     count = min(_MAX_ROUNDS, max(_MIN_ROUNDS, _OPENINGS // len(settled[-1].scorers)))
     if len(settled) > count:
         settled = [settled[place * (len(settled) - 1) // (count - 1)] for place in range(count)]
-    # The index of metrics is much quicker to read than the openings, which also have a score for each update.
+    # The table `metric` is quicker to read than the validators' `Opening` records, which also hold all scores.
     rows = reading.rows(
         "SELECT round, msp_id, name, value FROM metric WHERE task = ? AND name IN (SELECT value FROM json_each(?))"
         " AND msp_id IN (SELECT value FROM json_each(?)) AND round IN (SELECT value FROM json_each(?))",

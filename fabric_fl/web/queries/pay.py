@@ -22,7 +22,7 @@ from fl_chaincode.records import Escrow, Settlement, Task
 from fl_chaincode.state import key_range
 
 _EXPLAINED = 30
-"""Rounds whose calculation a page shows; the command line shows any number."""
+"""The most rounds for which a page explains the calculation of payments. The command line has no limit."""
 _DRAWN = 200
 """The newest settled rounds that a page reads for contributions, so that it stays fast in a long task."""
 _NO_PART = Contribution(0, 0, 0, 0, 0)
@@ -242,6 +242,5 @@ def _totals_by_organisation(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
 
 
 def _paid_round(task: Task, settlement: dict[str, Any], included: tuple[str, ...]) -> PaidRound:
-    """Build a `PaidRound`, with each organisation's score and payment, from the ledger record of a round's payout."""
     record = typed(Settlement, settlement)
     return PaidRound(record.round, scores_of_round(task, record), settlement, split_round(task, record, included))

@@ -12,7 +12,7 @@ from fl_chaincode.records import Task
 from fl_chaincode.responses import ScoredRound
 
 _TASKS = 8
-"""How many tasks keep their sums."""
+"""The number of tasks whose totals are cached."""
 
 
 @dataclass(frozen=True)

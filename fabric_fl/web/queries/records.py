@@ -60,7 +60,6 @@ def require_json(reading: Snapshot, kind: type[Record], *key: str | int) -> dict
 
 
 def _unknown_record_error(kind: type[Record], key: Iterable[str | int]) -> LedgerRefused:
-    """Return the `LedgerRefused` error (FL-RECORD-UNKNOWN) that says the ledger has no record of this kind and key."""
     return LedgerRefused("FL-RECORD-UNKNOWN", f"there is no {kind.PREFIX} {' '.join(map(str, key))}")
 
 

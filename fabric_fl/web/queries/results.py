@@ -155,7 +155,7 @@ def _survival_chart_layout(report: Report) -> ChartLayout:
     for record in report.records:
         groups.setdefault(record["group"], []).append(dict(record))
     last = max(record["time"] for record in report.records) or 1.0
-    is_straight = "watched" in report.records[0]  # each step of a life table goes on where the last one ended
+    is_straight = "watched" in report.records[0]  # A life table, whose points are joined by lines, not steps.
     marks = (
         [0.0, *headings([record["time"] for record in report.records])]
         if is_straight
@@ -170,7 +170,7 @@ def _survival_chart_layout(report: Report) -> ChartLayout:
         return round(_LEFT + time * across, 1)
 
     def band(records: Sequence[dict[str, Any]]) -> str:
-        if report.findings is not None:  # New curves have an interval only at the time horizon.
+        if report.findings is not None:  # These results have an interval only at the time horizon, so no band.
             return ""
         return "M" + "L".join([*corners(records, "high", x), *reversed(list(corners(records, "low", x)))]) + "Z"
 

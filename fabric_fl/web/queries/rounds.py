@@ -28,7 +28,7 @@ from fl_chaincode.state import key_range
 PAGE = 25
 """Rounds on a page."""
 _CALLS = 500
-"""Transactions that one round shows."""
+"""The most transactions that a round's report lists."""
 
 
 @dataclass(frozen=True)

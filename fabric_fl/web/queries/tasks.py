@@ -20,11 +20,11 @@ from fl_chaincode.records import RUNNING, Head, Settlement, Task
 PAGE = 50
 """Tasks on a page."""
 _MAX_POINTS = 400
-"""Points of a curve, at most: a screen shows no more."""
+"""The most points in a curve; a screen cannot show more."""
 _LINES = 16
-"""Organisations whose own curves are shown."""
+"""The most organisations whose individual curves are returned for a metric."""
 _PACE_ROUNDS = 20
-"""Rounds by which the time that is left is estimated."""
+"""The number of recent rounds from which the remaining time is estimated."""
 
 
 @dataclass(frozen=True)
@@ -180,7 +180,7 @@ def _curve_points(reading: Snapshot, task: str, name: str, msp_id: str, count: i
     rows = reading.rows(
         "SELECT round, value FROM metric WHERE task = ? AND name = ? AND msp_id = ? ORDER BY round", task, name, msp_id
     )
-    # the newest is always among them
+    # Thin out from the end, so that the newest point is kept.
     return tuple((round_, value) for round_, value in rows[::-1][::every][::-1])
 
 

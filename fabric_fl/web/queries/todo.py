@@ -20,7 +20,7 @@ def steps(reading: Snapshot, caller: Caller) -> tuple[Step, ...]:
     """Return what organisations should do next on the network, each step with who acts, why, and the command."""
 
     def quiet_s(task: str) -> float | None:
-        ((last,),) = reading.rows(  # of the newest round: a task may have thousands
+        ((last,),) = reading.rows(  # Search only the newest round, because a task may have thousands.
             "SELECT max(time_ms) FROM call WHERE task = ? AND round IS (SELECT max(round) FROM call WHERE task = ?)",
             *(task, task),
         )

@@ -182,7 +182,6 @@ def _dismiss(members: Members, who: str) -> ActionResult[Motion]:
 
 
 def _vote_status(motion: Motion, needed: int) -> str:
-    """Return a sentence that says that a motion is carried, or how many of the needed votes it has."""
     if motion.carried:
         return "That was enough: the rest happens automatically."
     return f"{len(motion.votes)} of {needed} have agreed."
@@ -196,7 +195,6 @@ def _leave(own: Organisation) -> ActionResult[Participant]:
 
 
 def _wallet_of(own: Organisation) -> Wallet:
-    """Return the `Wallet` through which an organisation spends its tokens."""
     return Wallet(own.connected.ledger, own.connected.msp_id)
 
 
@@ -242,7 +240,7 @@ _TRADING: Mapping[str, Callable[[Organisation, FormFields], ActionResult[Any]]] 
         own.connected.ledger, form.text("seller"), form.text("offer")
     ),
 }
-"""The uses of tokens. `views.trading` shows a review before each."""
+"""The actions that move tokens. `views.trading` shows a confirmation page before each."""
 
 DECISIONS: Mapping[str, Decision] = {
     **{name: Decision(ADMINISTRATOR, carry_out) for name, carry_out in _TRADING.items()},

@@ -72,7 +72,7 @@ class ApprovalPage(NonRefreshingPage):
     is_decided: bool
     """Whether this request needs no further decision."""
     before: Decision | None
-    """The newest approval, also of an earlier table."""
+    """The latest approval, even if it was for an earlier version of the table."""
     changes: tuple[str, ...]
     """What has changed in the table since then."""
     is_approver: bool
@@ -82,9 +82,9 @@ class ApprovalPage(NonRefreshingPage):
     signing: PasskeyChallenges
     """What the reader's passkey signs."""
     refused: str = REFUSED
-    """What the other organisations learn of a decision to decline."""
+    """The notice that says what other organisations learn if the approver declines."""
     taken_back: str = TAKEN_BACK
-    """What happens when an approval is withdrawn."""
+    """The notice that says what happens if the approval is withdrawn."""
 
 
 def approval_routes(

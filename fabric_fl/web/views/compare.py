@@ -18,7 +18,7 @@ from fabric_fl.web.view_context import View
 from fabric_fl.web.views.training_list import TrainingSummary, summary
 
 _LONGEST = 60
-"""Characters of a setting that the table shows. It numbers longer values, such as an architecture or a digest."""
+"""The longest setting that the table shows, in characters. Longer ones, such as digests, appear as "variant N"."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -262,5 +262,4 @@ def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTota
 
 
 def _utc_date_from_ms(time_ms: int | None) -> datetime.date | None:
-    """Convert milliseconds since 1970 to a date in UTC; None stays None."""
     return None if time_ms is None else datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC).date()

@@ -98,13 +98,13 @@ class HomePage(Page):
     drafts: Sequence[Draft]
     """The questions that the reader has begun and not sent."""
     can_start: bool
-    """Whether the reader is an administrator who has not let anyone in or decided about approvals yet."""
+    """Whether the reader is an administrator who has not yet invited a colleague or decided about approvals."""
     mine: Sequence[Step]
     """The organisation's next steps, the required ones first."""
     questions: Mapping[str, str]
-    """By task, the question that these steps are about."""
+    """The research question of each task in `mine`, by task."""
     newcomers: Newcomers
-    """For administrators, who asks to join."""
+    """The organisations that ask to join; shown to administrators."""
     to_approve: Sequence[approvals.ApprovalRequest]
     """The requests that the reader can decide."""
     refusals: Sequence[Decision]
@@ -116,7 +116,7 @@ class HomePage(Page):
     notices: Sequence[Mapping[str, str]]
     """For approvers, the recent changes to people and their roles."""
     ending: Actor | None
-    """For approvers, who proposes to make approvals optional."""
+    """The user who proposes to make approvals optional; shown to approvers."""
 
 
 def home_route(
@@ -128,7 +128,7 @@ def home_route(
     def is_for_reader(request: Request, step: Step, own: OwnWork) -> bool:
         """Return whether a step waits for this person, and not for a colleague or for a job that they have started."""
         if not step.buttons:
-            return bool(step.must or step.task)  # The page already offers to ask a first question.
+            return bool(step.must or step.task)  # Hide general suggestions, which the page already makes.
         decision = step.buttons[0].decision
         if decision == "part" and step.task in own.begun - own.stuck:
             return False
@@ -235,7 +235,6 @@ def _is_not_follow_up(snapshot: Snapshot, task: str) -> bool:
 
 
 def _question_text(snapshot: Snapshot, task: str) -> str:
-    """Return the research question in a task's analysis plan; the task's name if it has no plan."""
     question = Question.of(mirrored_ledger(snapshot), task)
     terms = terms_of(question.current.data) if question.exists else None
     return question.name if terms is None or terms.plan is None else terms.plan.question

@@ -56,7 +56,6 @@ class JoinRequestPage(NonRefreshingPage):
 
 
 async def _posted_form_fields(request: Request) -> dict[str, str]:
-    """Parse a request's URL-encoded body, of at most ten fields, into a dict with each field's first value."""
     fields = parse_qs((await request.body()).decode("utf-8", "replace"), max_num_fields=10)
     return {name: values[0] for name, values in fields.items()}
 

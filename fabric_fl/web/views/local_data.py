@@ -29,7 +29,7 @@ from fl_chaincode.codec import Record
 from fl_chaincode.records import Budget, Declaration
 
 _EPSILONS = ("0.5", "1", "2", "3", "5", "8")
-"""Budgets that the page proposes."""
+"""The privacy budgets (epsilon) that the page offers."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -49,13 +49,13 @@ class OurDataPage(Page):
     may_manage: bool
     """Whether the reader is a data manager."""
     keeps: bool
-    """Whether the pages know the private folder."""
+    """Whether the server has access to the organisation's private folder."""
     declarations: tuple[Declaration, ...]
     """What the organisation has declared."""
     purposes: Sequence[str]
     """The purposes of the tasks in which it trains."""
     departed: tuple[Disclosure, ...]
-    """What has left the organisation."""
+    """The disclosure log: what the organisation has sent to the consortium."""
     budgets: Sequence[tuple[Budget, tuple[StatementLine, ...], str]]
     """Each privacy budget, what was spent of it, and what it means."""
     epsilons: Sequence[tuple[str, str]]
@@ -146,7 +146,7 @@ def data_routes(
         return actions.forget_patient(own.connected.ledger, own.private, form.text("name"))
 
     page = pages.route("/data", answer, local_key=lambda _: (tables(), *used().items(), *drafted().items()))
-    # a plain reader sees the consortium's results, but not this page
+    # Users with only the role `READER` may see the consortium's results, but not this page.
     staff_roles = tuple(role for role in ROLES if role != READER)
     routes = [
         Route("/data", for_role(staff_roles, page.endpoint, local=True)),

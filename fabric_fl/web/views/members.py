@@ -71,7 +71,7 @@ class MembersPage(Page):
     it: queries.MemberList
     """The organisations."""
     own: queries.Member | None
-    """This one; None until it has registered."""
+    """This organisation; None until it has registered."""
     newcomers: Newcomers
     """Who asks to join."""
     votes: Sequence[OpenVote]
@@ -79,9 +79,9 @@ class MembersPage(Page):
     may_vote: bool
     """Whether this organisation has a vote."""
     pause: tuple[Button, ...] = (Button("Pause", "suspend", {}),)
-    """Suspends this organisation."""
+    """The button that suspends this organisation."""
     resume: tuple[Button, ...] = (Button("Resume", "reinstate", {}),)
-    """Ends its suspension."""
+    """The button that ends its suspension."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -91,7 +91,7 @@ class MemberPage(Page):
     template = "participant.html"
 
     it: queries.Member
-    """What the ledger says about it."""
+    """The ledger's information about the organisation that the page shows."""
     proposals: Sequence[tuple[str, Button]]
     """Each motion that can be made about it, with its button."""
 
@@ -105,13 +105,13 @@ class LeavePage(Page):
     consequences: Sequence[str]
     """The consequences, in sentences."""
     declarations: Sequence[Declaration]
-    """Its declarations that are still in force."""
+    """This organisation's data declarations that are still in force."""
     own: queries.Member
-    """What the ledger says about it."""
+    """The ledger's information about this organisation."""
     orderers: tuple[str, tuple[str, ...]] | None
     """Why others must take over its orderers first, and how; None if it runs none."""
     leave_command: str
-    """The command that does the same."""
+    """The command with which the organisation can leave instead."""
 
 
 def newcomers(snapshot: Snapshot, organisation: Organisation) -> Newcomers:

@@ -66,7 +66,7 @@ class BeginPage(NonRefreshingPage):
     replaces: str
     """The ID of the question that is to be corrected; empty for a new one."""
     earlier: str
-    """That question in words."""
+    """The wording of the question that is to be corrected."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -82,7 +82,7 @@ class AskPage(NonRefreshingPage):
     problem: TableError | None
     """Why the table cannot be read."""
     is_missing: bool
-    """Whether the analyst has just tried to continue with something open."""
+    """Whether the analyst has just tried to continue with an incomplete form."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -103,7 +103,7 @@ class PlanPage(NonRefreshingPage):
     sentences: Sequence[str]
     """The plan."""
     dropped: Sequence[str]
-    """What the question that is corrected has fixed, and this plan changes."""
+    """If this question corrects an earlier one: the clauses of the earlier plan that this plan no longer has."""
     leaving: Sequence[tuple[str, str]]
     """By column, what the plan reveals about the analyst's table."""
     verdict: Verdict
@@ -194,7 +194,7 @@ class _QuestionHandlers:
         """Save the posted form in a draft analysis; redirect back to the form, or on to the review of the plan."""
         fields = form(await request.body())
         shown = (await self._try_interpret_draft(self._own_draft(request)))[0]
-        draft = self._own_draft(request)  # another form may have been stored meanwhile
+        draft = self._own_draft(request)  # Reload: another request may have saved it during the await.
         if not draft.task:
             self._drafts.save(replace(draft, said=draft.said.with_form(fields, shown.form if shown else draft.said)))
         return RedirectResponse(f"/ask/{draft.id}{'/plan' if fields.get('next') else ''}", 303)
@@ -253,7 +253,8 @@ class _QuestionHandlers:
         if not fields.get("send"):
             return RedirectResponse(f"/ask/{draft.id}/plan", 303)
         task = draft.task or await self._check_and_send(draft)  # the button may be pressed twice
-        goes_on = self._job_services is not None and DATA_MANAGER in request_roles(request)  # with the same table
+        # A data manager goes straight to the page for taking part, with the same table.
+        goes_on = self._job_services is not None and DATA_MANAGER in request_roles(request)
         return RedirectResponse(f"/tasks/{task}{'/part' if goes_on else ''}", 303)
 
     async def forget(self, request: Request) -> Response:

@@ -164,12 +164,10 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
 
 
 def _may_create_task(request: Request, organisation: Organisation) -> bool:
-    """Return whether the request's user is an analyst, and this server can sign for the organisation."""
     return organisation.signs and ANALYST in request_roles(request)
 
 
 def _raise_if_rejected(verdict: Verdict) -> None:
-    """Raise the error of a dry run of creating a task, if the task was rejected."""
     if not verdict.accepted:
         raise FabricFLError(verdict.message, code=verdict.code, remedy=verdict.remedy)
 

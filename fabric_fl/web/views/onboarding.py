@@ -120,7 +120,7 @@ class NewcomerPage(NonRefreshingPage):
     template = "newcomer.html"
 
     it: Joining
-    """How far the organisation is."""
+    """The organisation's progress in joining the network."""
     page: str
     """This page's address."""
     problem: str

@@ -58,7 +58,7 @@ from hlf.profile import ParticipantFile
 _FILE, _COLUMNS, _APPROVAL, _RUNS = "Your file", "Your columns", "Approval", "Running"
 _HOLDOUT = 0.2
 _STARTS = 3
-"""A participation that was started this often counts as failed, even if it left no message."""
+"""A job that was started this many times counts as failed, even if it left no exit status."""
 
 
 class JobServices:
@@ -252,13 +252,13 @@ class PartPage(Page):
     question: str
     """The question in words; empty if the task has no columns."""
     report: queries.TaskReport
-    """How the current task is doing."""
+    """The progress of the current task."""
     plan: Plan | None
     """The creator's message, the last day and the patients; None if the task has no plan."""
     sentences: Sequence[str]
     """The plan in sentences."""
     contact: str
-    """Whom to contact at the creator."""
+    """The contact details of the task's creator."""
     wanted: Sequence[ColumnMapping]
     """The columns that the organisation's table needs."""
     is_linked: bool
@@ -272,39 +272,39 @@ class PartPage(Page):
     has_ended: bool
     """Whether the question needs no more data."""
     brings: str
-    """What the organisation brings: a table, arrays, a log, nothing, or a program."""
+    """The input that the organisation must provide: a table, arrays, a log, nothing, or a program."""
     command: str
-    """The command that takes part, if the pages cannot sign."""
+    """The command with which to take part, for servers that cannot sign."""
     steps: Sequence[str]
     """The steps of taking part."""
     step: str
     """The current step."""
     state: JobState | None
-    """How the participation is; None before it is begun."""
+    """The state of the organisation's job; None until one is started."""
     approval: Approval | None
-    """How far the approval is; None if none is needed."""
+    """The state of the approval; None if none is needed."""
     is_approved: bool
     """Whether an approval is in force."""
     file: StoredTable | None
     """The table; None until one is chosen."""
     problem: FabricFLError | None
-    """Why it cannot be read."""
+    """Why the table cannot be read."""
     seen: TablePreview | None
     """The table's preview, with its matched columns."""
     shown: str
-    """The preview's fingerprint, so that no job starts with a matching that the data manager has not seen."""
+    """The preview's fingerprint, so that no job starts with a column mapping that the data manager has not seen."""
     warnings: Sequence[str]
     """Notices that the organisation should read before it joins."""
     obstacle: FabricFLError | None
-    """What would stop its participation later."""
+    """An error that would make the job fail later."""
     look_again: bool
-    """Whether the data manager has just saved answers."""
+    """Whether the data manager has just saved answers about how to read the table."""
     is_changed: bool
     """Whether the data manager tried to start with changes that the page had not shown yet."""
     refused: str = REFUSED
-    """What declining means."""
+    """The notice that explains what declining means."""
     taken_back: str = TAKEN_BACK
-    """What withdrawing means."""
+    """The notice that explains what withdrawing means."""
 
 
 def part_routes(service: Service, pages: Pages, organisation: Organisation, job_services: JobServices) -> list[Route]:

@@ -144,7 +144,6 @@ def _open_question_entry(view: View, question: Question, line: QuestionLine) -> 
 
 
 def _has_valid_result(line: QuestionLine) -> bool:
-    """Return whether a requested task has ended with a result that was not withdrawn or replaced."""
     return line.progress.stage == stages.ANSWERED and line.validity.is_valid
 
 

@@ -59,7 +59,7 @@ def task_controls(ledger: FLLedger, me: str, question: Question) -> TaskControls
     has_result = question.task is not None and status.head.j > 0 and (status.finished or not kind.results)
     active = tuple(participant.msp_id for participant in ledger.participants() if participant.status == ACTIVE)
     elects = not status.finished and me in status.round.validators
-    # A creator ends a training to keep its models. Anything else has no result yet, so it is withdrawn with a reason.
+    # A creator may end a running training task and keep its models. Its other tasks it can only withdraw.
     ends = (not status.finished and question.task is not None and not kind.results) if is_ours else elects
     return TaskControls(
         task=task.id,

@@ -28,7 +28,7 @@ from fabric_fl.web.views.training import Checks, Earnings, checks, earnings, rou
 from fl_chaincode.caller import Caller
 
 _PAID = 100
-"""Paid rounds on a page, where those that paid the same are one line."""
+"""The most paid rounds on a page. Consecutive rounds with the same payments share a line."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -42,7 +42,7 @@ class DataPage(Page):
     state: str
     """Counting, running, finished or cancelled."""
     columns: tuple[queries.CountedColumn, ...] = ()
-    """Empty if the task does not say what its data mean."""
+    """The summary of each column; empty if the task has no schema."""
     question: str = ""
     """What the task predicts, in a sentence."""
     counted: str | None = None
@@ -184,7 +184,6 @@ def _data_page(snapshot: Snapshot, request: Request) -> Page:
 
 
 def _round_page(snapshot: Snapshot, request: Request) -> Page:
-    """Build the page with the details of the round that the request's URL names."""
     return RoundPage(it=queries.round_report(snapshot, request.path_params["task"], request.path_params["number"]))
 
 

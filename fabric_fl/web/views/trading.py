@@ -1,7 +1,7 @@
 """Forms with which an administrator transfers, spends or sells tokens, each with a review before it is confirmed.
 
-These pages only read. The button of a review calls the decision of the same name in `views.actions`. A review's
-address contains the ID of its request, so pressing twice, reloading or going back pays once.
+These pages only read. A review is a confirmation page, whose button posts to the action of the same name in
+`views.actions`. Its URL contains the request's ID, so pressing twice, reloading or going back pays only once.
 """
 
 from __future__ import annotations
@@ -98,7 +98,6 @@ class Trade:
 
 
 def _tokens_text(amount: int) -> str:
-    """Format an amount as "1 token" or "25 tokens"."""
     return "1 token" if amount == 1 else f"{thousands(amount)} tokens"
 
 
@@ -282,7 +281,7 @@ TRADES: Mapping[str, Trade] = {
     "confirm_offer": Trade("Confirm a payment", _review_token_release, ("offer",)),
     "cancel_offer": Trade("Cancel a sale", _review_sale_cancellation, ("seller", "offer")),
 }
-"""By the names of their decisions."""
+"""The forms, by the name of their action in `views.actions.DECISIONS`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -292,9 +291,9 @@ class TradePage(NonRefreshingPage):
     template = "trade.html"
 
     decision: str
-    """The name of the decision."""
+    """The name of the action that the form submits."""
     trade: Trade
-    """Its title and fields."""
+    """The form's title and fields."""
     entered: Mapping[str, str]
     """The fields that are filled in."""
     balance: int

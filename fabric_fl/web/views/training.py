@@ -28,7 +28,7 @@ from fabric_fl.web.views.task_controls import TaskControls, task_controls
 from fl_chaincode.records import COMMITTED, Task
 
 _ROUNDS, _ATTESTATIONS = 60, 600
-"""A page shows at most so many rounds, and so many results of validators: each is a large record."""
+"""The most rounds, and the most attestations (validators' results), on a page. Attestations are large records."""
 
 
 @dataclass(frozen=True)

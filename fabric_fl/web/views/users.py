@@ -142,10 +142,8 @@ def people_routes(
 
 
 def _ticked_roles(sent: Mapping[str, str]) -> list[str]:
-    """Return the user roles whose checkboxes are ticked in a posted form."""
     return [role for role in ROLES if f"may {role}" in sent]
 
 
 def _logged_in_actor(request: Request) -> Actor:
-    """Return the request's logged-in user as an `Actor`, under which their actions are recorded."""
     return logged_in(request).actor

@@ -50,9 +50,9 @@ class CheckPage(NonRefreshingPage):
     problem: FabricFLError | None
     """Why the table cannot be used."""
     check: StoredValidation | None
-    """The result for the model that people use; None until there is one."""
+    """The validation result for the task's recommended model; None until there is one."""
     others: str
-    """A sentence about the other organisations that have checked it."""
+    """A sentence about the other organisations that have validated the model."""
     trained: bool
     """Whether this organisation has helped to train the model."""
     is_data_manager: bool
@@ -66,7 +66,7 @@ class CheckPage(NonRefreshingPage):
     look_again: bool
     """Whether the reader has just saved answers about the table."""
     signing_notice: str = SIGNING_NOTICE
-    """What the other organisations learn from a signed check."""
+    """The notice that says what other organisations learn if the result is published."""
 
 
 def check_routes(service: Service, pages: Pages, organisation: Organisation, workspace: Workspace) -> list[Route]:

@@ -31,7 +31,7 @@ def cainfo(ca: FabricCA, request: Request) -> dict[str, Any]:
     return {**ca.info()}
 
 
-# By path: method to handler and status of success.
+# For each path and HTTP method: the handler, and the status of a successful response.
 _ROUTES: Mapping[str, Mapping[str, tuple[Handler, int]]] = {
     "cainfo": {"GET": (cainfo, 200), "POST": (cainfo, 200), "HEAD": (cainfo, 200)},
     "enroll": {"POST": (enrollment.enroll, 201)},
@@ -92,7 +92,7 @@ class _Endpoint:
             return
         except RequestRefused as refusal:
             response = _json_envelope_response("", refusal.status, refusal)
-        except Exception:  # noqa: BLE001 -- a client gets an envelope whatever happens, the log the cause
+        except Exception:  # noqa: BLE001 -- log the cause, and still answer in Fabric CA's format
             _log.exception("%s %s failed", http.method, http.url.path)
             response = _json_envelope_response("", 500, RequestRefused(500, UNKNOWN, "internal error"))
         await response(scope, receive, send)

@@ -143,7 +143,7 @@ def _check_reserved_attribute(
         given = {each.name for each in requested} | set(existing)
         for item in split(value):
             _check_attribute_allowed(item, split(registrar[name]))
-            # A wildcard stands for no attribute that anyone could own.
+            # A reserved attribute may be listed only if the identity has it, which also rules out `hf.*`.
             if item.startswith("hf.") and item not in given:
                 raise AttributeRefused(f"'{name}' lists '{item}', which the identity does not have")
     elif value:

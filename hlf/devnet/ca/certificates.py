@@ -140,7 +140,6 @@ def _revoke_identity(ca: FabricCA, caller: Caller, id_: str, reason: int) -> lis
 
 
 def _require_revoker(caller: Caller) -> None:
-    """Reject a caller whose `hf.Revoker` attribute does not allow it to revoke other identities' certificates."""
     if not attributes.is_true(caller.identity.values, attributes.REVOKER):
         raise not_authorized("Caller does not have authority to revoke")
 

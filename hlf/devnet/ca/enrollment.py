@@ -153,5 +153,4 @@ def _requested_host_names(request: Request, csr: x509.CertificateSigningRequest)
 
 
 def _x509_name_attribute_values(name: x509.Name, oid: x509.ObjectIdentifier) -> list[str]:
-    """Return all values of one attribute, such as the country, in an X.509 subject or issuer name."""
     return [str(attribute.value) for attribute in name.get_attributes_for_oid(oid)]

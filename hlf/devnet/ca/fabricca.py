@@ -69,7 +69,7 @@ class FabricCA:
         self.tls_authority = tls_authority
         self.registry = registry
         self._listeners: list[RevocationListener] = []
-        # A revocation list that was made earlier must not be announced later.
+        # Keeps listeners from receiving an older revocation list after a newer one.
         self._announcing = threading.Lock()
         if not registry.affiliations():
             registry.add_affiliations(_AFFILIATIONS)
@@ -210,7 +210,6 @@ class FabricCA:
         return identity
 
     def _require_authorization_header(self, request: Request) -> None:
-        """Reject a request to the CA with status 401 if it has no `Authorization` header."""
         if not request.authorization:
             raise RequestRefused(401, NO_AUTHORIZATION, "No authorization header")
 

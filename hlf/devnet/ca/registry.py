@@ -214,7 +214,6 @@ class Registry:
                 )
 
     def _execute_sql(self, query: str, values: Sequence[Any] | Mapping[str, Any] = ()) -> list[tuple[Any, ...]]:
-        """Execute an SQL statement under the registry's lock, and return all result rows."""
         with self._lock:
             return self._db.execute(query, values).fetchall()
 
@@ -237,5 +236,4 @@ def _affiliation_query_parameters(affiliation: str) -> tuple[str, int, str]:
 
 
 def _scrypt_hash_secret(secret: str, salt: bytes) -> bytes:
-    """Return the salted scrypt hash of an enrolment secret, which the CA stores instead of the secret."""
     return hashlib.scrypt(secret.encode(), salt=salt, n=2**13, r=8, p=1)

@@ -87,7 +87,6 @@ def _audit_process(folder: Path) -> Iterator[subprocess.Popen[str]]:
 
 
 def _wait_for_audit_result(audit: subprocess.Popen[str]) -> dict[str, int | bool]:
-    """Wait for the audit process, and return how many rounds it recomputed and whether all were identical."""
     output, errors = audit.communicate()
     if not output:
         raise SystemExit(f"The audit failed: {errors.strip()}")

@@ -218,7 +218,6 @@ def plot_contributions(found: Contributions, names: Mapping[str, str] | None = N
 
 
 def _import_pyplot() -> Any:
-    """Import and return `matplotlib.pyplot`; raise NotebookPackageError if it is not installed."""
     try:
         from matplotlib import pyplot
     except ImportError as error:
@@ -238,7 +237,6 @@ def _style_axes(axes: Axes, **texts: str) -> Axes:
 
 
 def _new_tqdm_bar(**options: Any) -> Any:
-    """Create a tqdm progress bar, suppressing tqdm's warning that notebook widgets are missing."""
     with warnings.catch_warnings():  # without ipywidgets the bar is text, which is good enough
         warnings.simplefilter("ignore")
         from tqdm.auto import tqdm

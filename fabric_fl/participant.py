@@ -72,7 +72,6 @@ logger = logging.getLogger(__name__)
 
 _REMEMBERED = 4  # Few, because each task's trainer keeps its data in memory.
 
-
 class _Setup(NamedTuple):
     """An organisation's context with one trainer, and the task for which `train` created that trainer, if it did."""
 
@@ -678,7 +677,6 @@ class Participant:
                 setup.member.trainer.close()
 
     def _warn_if_task_ended(self, task: str, stop: threading.Event | None) -> None:
-        """Tell the user that this call of `train` will train nothing, if the task has already ended."""
         if self._member.outage.call_with_retry(partial(self.ledger.status, task), stop).finished:
             self._member.notify(
                 f"{task} had already ended, so this call trains nothing: the model and its history come from the data "
@@ -755,7 +753,6 @@ class Participant:
         return Result.of_model_only(model, build)
 
     def _msp_id_of(self, name: str) -> str:
-        """Return the MSP ID of an organisation that is given by its registered name or its MSP ID."""
         from fabric_fl.sdk.names import organisation_id
 
         return organisation_id(self.ledger, name)

@@ -144,7 +144,6 @@ def _certificate_builder(
     start: datetime.datetime,
     end: datetime.datetime,
 ) -> x509.CertificateBuilder:
-    """Return an X.509 certificate builder with this key, subject, issuer and validity, and a random serial number."""
     return (
         x509.CertificateBuilder()
         .subject_name(subject)

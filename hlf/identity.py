@@ -297,7 +297,6 @@ def _identities_in_folder(directory: Path, msp_id: str) -> Iterator[Identity]:
 
 
 def _ecdsa_private_keys_in_folder(directory: Path) -> Iterator[ec.EllipticCurvePrivateKey]:
-    """Yield the unencrypted ECDSA private keys in a folder's PEM files, by file name, skipping all other files."""
     for file in _sorted_files_in_folder(directory):
         try:
             key = serialization.load_pem_private_key(read_pem(file), None)

@@ -234,7 +234,6 @@ def _ca_signed_crl(authority: x509.Certificate, crl: x509.CertificateRevocationL
 
 
 def _is_ca(certificate: x509.Certificate) -> bool:
-    """Return whether a certificate's basic constraints mark it as that of a certificate authority."""
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:
@@ -242,7 +241,6 @@ def _is_ca(certificate: x509.Certificate) -> bool:
 
 
 def _check_leaf_extensions(certificate: x509.Certificate) -> None:
-    """Raise `ValueError` if a certificate has an unknown critical extension or an incompatible extended key usage."""
     for extension in certificate.extensions:
         if extension.critical and extension.oid not in _UNDERSTOOD_CRITICAL:
             raise ValueError(f"unhandled critical extension {extension.oid.dotted_string}")

@@ -104,7 +104,6 @@ class _Parser:
         return policies_pb2.SignaturePolicy(n_out_of=policies_pb2.SignaturePolicy.NOutOf(n=count, rules=rules))
 
     def _parse_gate_arguments(self, depth: int) -> Iterator[str | policies_pb2.SignaturePolicy]:
-        """Yield the arguments of an AND, OR or OutOf expression: principals as text, nested expressions as policies."""
         while True:
             token = next(self._tokens)
             yield token[1] if token[0] == "string" else self._parse_gate(token, depth + 1)
@@ -115,7 +114,6 @@ class _Parser:
                 raise PolicySyntaxError(f"expected ',' or ')', found {text!r}")
 
     def _add_principal(self, text: str) -> policies_pb2.SignaturePolicy:
-        """Add a principal such as `Org1MSP.peer` to the policy, and return the rule that requires its signature."""
         match = _PRINCIPAL.fullmatch(text)
         if match is None:
             raise PolicySyntaxError(
@@ -153,7 +151,6 @@ def _tokenize_policy(rule: str) -> Iterator[tuple[str, str]]:
 
 
 def _format_role_principal(principal: msp_principal_pb2.MSPPrincipal) -> str:
-    """Format a policy's principal as quoted text such as `'Org1MSP.peer'`."""
     if principal.principal_classification != msp_principal_pb2.MSPPrincipal.ROLE:
         raise ValueError("the policy language has words for roles only")
     role = msp_principal_pb2.MSPRole.FromString(principal.principal)

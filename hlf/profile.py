@@ -445,7 +445,6 @@ def _peer_names(organisation: Section) -> tuple[str, ...]:
 
 
 def _client_certificate(client: Section) -> tuple[bytes, bytes] | None:
-    """Return the profile's client certificate and key for mutual TLS, or None."""
     given = client.optional_section("tlsCerts").optional_section("client")
     certificate, key = (given.pem(name, kind) for name, kind in (("cert", "CERTIFICATE"), ("key", "PRIVATE KEY")))
     if (certificate is None) != (key is None):
@@ -494,7 +493,6 @@ def _parse_certificate_authority(name: str, section: Section) -> Authority:
 
 
 def _parse_registrar(section: Section) -> tuple[str, str] | None:
-    """Return the registrar's enrolment ID and secret from a CA's entry in a connection profile, or None."""
     if not section.has("registrar"):
         return None
     value = section.values["registrar"]
@@ -507,7 +505,6 @@ def _parse_registrar(section: Section) -> tuple[str, str] | None:
 
 
 def _parse_store_options(options: Field, own: str, stores: Mapping[str, str]) -> Mapping[str, Mapping[str, Any]]:
-    """Return the blob store driver options in `participant.json` by MSP ID, rejecting unknown organisations."""
     read = {}
     for msp_id, entry in options.named(".+", "an MSP id"):
         if msp_id not in {own, *stores}:
@@ -517,7 +514,6 @@ def _parse_store_options(options: Field, own: str, stores: Mapping[str, str]) ->
 
 
 def _resolve_relative_to_file(file: Path, path: str) -> Path:
-    """Return `path` as an absolute path, expanding `~` and taking a relative path from the folder of `file`."""
     return (file.parent / Path(path).expanduser()).resolve()
 
 

@@ -127,7 +127,6 @@ class Section:
         return pem.encode()
 
     def _require_value_of_type(self, key: str, kind: type[_Value]) -> _Value:
-        """Return the value under a key, or raise `ProfileError` if it is missing or is not of type `kind`."""
         if key not in self.values:
             raise self.error(f"{key!r} is missing")
         value = self.values[key]

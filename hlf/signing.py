@@ -89,7 +89,6 @@ def to_fabric(signature: bytes, curve: ec.EllipticCurve) -> bytes:
 
 
 def _curve_group_order(curve: ec.EllipticCurve | None) -> int:
-    """Return the order of an elliptic curve's group, by default P-256's. An unsupported curve raises `ValueError`."""
     known = curve or ec.SECP256R1()
     if known.name not in _CURVES:
         raise ValueError(f"curve {known.name} is not supported: use P-256 or P-384")

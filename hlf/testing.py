@@ -250,7 +250,6 @@ class Network:
             raise NetworkError(f"the network is not ready after {self._time_limit:.0f} s\n{tails}")
 
     def _last_log_lines(self, name: str) -> str:
-        """Return the last 20 lines of the log file of the test network's process with this name."""
         return "\n".join(self.log(name).read_text(errors="replace").splitlines()[-20:])
 
     def complete_folders(self) -> None:
@@ -274,13 +273,11 @@ def _absolute_if_local_file(argument: str, directory: Path) -> str:
 
 
 def _majority_endorsement_policy(msp_ids: Collection[str]) -> str:
-    """Return the text of a signature policy that requires peers of more than half of these organisations."""
     peers = ", ".join(f"'{msp_id}.peer'" for msp_id in msp_ids)
     return f"OutOf({len(msp_ids) // 2 + 1}, {peers})"
 
 
 def _accepts_tcp_connections(address: str) -> bool:
-    """Return whether a TCP connection to `host:port` can be opened within a second."""
     host, _, port = address.rpartition(":")
     try:
         socket.create_connection((host, int(port)), 1).close()

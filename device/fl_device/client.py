@@ -168,7 +168,6 @@ class Device:
             logger.info("sent what was learnt from %d examples", self._examples)
 
     def _compute_counts_or_update(self, work: dict[str, Any]) -> bytes:
-        """Compute the bytes that the service asks for: histogram counts of the device's table, or a model update."""
         if work["task"]["kind"] == COUNTS:
             return self._data.table(work["task"]).counts().astype("<i4").tobytes()
         x, y = self._data.examples(work["task"])
@@ -192,20 +191,17 @@ class Device:
         return model
 
     def _require_supported(self, task: dict[str, Any] | None) -> dict[str, Any] | None:
-        """Return the task unchanged; raise `DeviceError` if devices cannot train its kind of model."""
         if task is not None and task["kind"] not in _KINDS:
             raise DeviceError("FL-MODEL-KIND", f"devices do not train models of the kind {task['kind']!r}")
         return task
 
     def _report_error(self, error: DeviceError) -> None:
-        """Report an error's code to the service, which shows it with this device's name."""
         try:
             self._send_request("GET", f"/v1/work?examples=0&problem={error.code}")
         except (OSError, http.client.HTTPException, DeviceError, Busy) as failure:
             logger.info("the problem could not be reported: %s", failure)
 
     def _get_json(self, path: str) -> tuple[dict[str, Any], float]:
-        """Send a GET request to the service; return its JSON response and its Retry-After time in seconds."""
         status, pause, content = self._send_request("GET", path)
         if status != http.client.OK:
             raise OSError(f"{status} {content[:200].decode(errors='replace')}")

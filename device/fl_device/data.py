@@ -88,7 +88,6 @@ class OwnData:
         return self._examples
 
     def _has_changed(self, columns: Any) -> bool:
-        """Return whether the file or the column descriptions have changed since the last call."""
         try:
             status = self._path.stat()
         except OSError as error:

@@ -133,7 +133,6 @@ class Table:
 
 
 def _standardise_column(column: dict[str, Any], values: Float64) -> Float64:
-    """Centre and scale a numeric column as the schema specifies; return other columns unchanged."""
     if column["kind"] != "number":
         return values
     return np.asarray((values / 10.0 ** column["decimals"] - float(column["center"])) / float(column["scale"]))
@@ -209,13 +208,11 @@ def _parse_table(path: Path, text: str, columns: list[dict[str, Any]]) -> _Parse
 
 
 def _line_has_separator(text: str, number: int) -> bool:
-    """Return whether a line of a text table contains a comma, a semicolon, a tab or a vertical bar."""
     line = next(islice(StringIO(text, newline=""), number, None), "")
     return any(separator in line for separator in _SEPARATORS)
 
 
 def _read_text_file(path: Path, encoding: str | None, known: str) -> tuple[str, str | None]:
-    """Return a file's text, and a warning if its encoding was guessed."""
     try:
         detected = encoding_of(path, known) if encoding is None else Encoding(encoding)
         if detected is None and path.stat().st_size:
@@ -230,7 +227,6 @@ def _read_text_file(path: Path, encoding: str | None, known: str) -> tuple[str, 
 
 
 def _split_into_rows(path: Path, text: str, separator: str, limit: int | None = None) -> Iterator[list[str]]:
-    """Yield the cells of each row of a CSV text, split at the given separator."""
     lines: Iterable[str] = islice(StringIO(text, newline=""), limit)
     if separator == BLANKS:
         lines = map(blanks_to_separator, lines)
@@ -290,12 +286,10 @@ def _are_records(found: _ParsedTable, read: list[Float64], columns: list[dict[st
 
 
 def _is_number(word: str) -> bool:
-    """Return whether a cell's text is a plain number, with a decimal point or comma."""
     return _PLAIN.fullmatch(minus_first(word).replace(",", ".")) is not None
 
 
 def _uneven_rows_warning(found: _ParsedTable, keep: npt.NDArray[np.bool_]) -> str | None:
-    """Return a warning about records that have another number of cells than the rest; None if there are none."""
     widths = {found.first + index: found.widths[index] for index in np.flatnonzero(keep).tolist()}
     odd = [width for some in found.shape.odd_widths(Counter(widths.values())) for width in some]
     row = next((row for row, width in widths.items() if width in odd), None)
@@ -305,7 +299,6 @@ def _uneven_rows_warning(found: _ParsedTable, keep: npt.NDArray[np.bool_]) -> st
 def _reject_unparsable_cells(
     found: _ParsedTable, column: dict[str, Any], values: Float64, keep: npt.NDArray[np.bool_]
 ) -> None:
-    """Raise `DeviceError` for the first record whose cell is not a number, or not a category of the schema."""
     misfits = np.flatnonzero(keep & np.isinf(values))
     if len(misfits):
         what = "is not a number" if column["kind"] == "number" else "has a word that the schema does not know"
@@ -363,7 +356,6 @@ def _drop_implausible_numbers(column: dict[str, Any], steps: Float64, keep: npt.
 
 
 def _parse_number_cell(column: dict[str, Any], word: str, unit: Any) -> float:
-    """Parse a cell as a number scaled by 10^decimals; NaN if it is missing, infinity if it is not a number."""
     if not word or word in column["missing"]:
         return np.nan
     if column["low"] < 0:  # If a column cannot be negative, "(12)" or "12-" may mean something else.
@@ -387,7 +379,6 @@ def _is_in_range(column: dict[str, Any], steps: int) -> bool:
 
 
 def _parse_category_column(column: dict[str, Any], cells: list[str]) -> Float64:
-    """Return the numeric code of each cell's category; NaN if it is missing, infinity if it is unknown."""
     known: dict[str, float] = {}
     codes = np.empty(len(cells))
     for index, cell in enumerate(cells):
@@ -398,7 +389,6 @@ def _parse_category_column(column: dict[str, Any], cells: list[str]) -> Float64:
 
 
 def _parse_category_cell(column: dict[str, Any], word: str) -> float:
-    """Return the numeric code of a cell's category; NaN if it is missing, infinity if it is unknown."""
     if not word:
         return np.nan
     for spelled in (word, without_zeros(word), word.rstrip(".")):

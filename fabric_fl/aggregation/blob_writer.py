@@ -115,14 +115,12 @@ class OutputStream:
 
 
 def _create_private_file(path: Path) -> FileIO:
-    """Create a file that only its owner can read, or empty an existing one, and open it for reading and writing."""
     flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | portability.NO_LINK
     return FileIO(os.open(path, flags, 0o600), "r+b")
 
 
 @contextmanager
 def _convert_storage_errors(path: Path) -> Iterator[None]:
-    """Convert an OSError in the `with` block to an AggregationError that says that `path` cannot be written."""
     try:
         yield
     except OSError as error:

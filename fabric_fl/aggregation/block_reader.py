@@ -181,7 +181,6 @@ class UpdatePass:
         return refused
 
     def _read_step(self, index: int, reader: ValueReader) -> Step:
-        """Return the pipeline step that reads the next slice of one update's values from its file into a buffer."""
 
         def read(number: int) -> None:
             reader.read(self._read[self.buffer_index(number), index, : self.blocks[number][1]])

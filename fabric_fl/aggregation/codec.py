@@ -397,7 +397,6 @@ def _parse_masked_metadata(header: Header) -> tuple[UpdateHeader, int]:
 
 
 def _parse_shares_metadata(header: Header) -> UpdateHeader:
-    """Return the `UpdateHeader` in the header of a file of secret shares."""
     return UpdateHeader.from_metadata({**header.metadata, "kind": "update"})
 
 
@@ -408,7 +407,6 @@ def _require_blob_type(blob: Blob, kind: type[_B]) -> _B:
 
 
 def _require_stored_form(header: UpdateHeader, tensors: Tensors, narrow: int) -> None:
-    """Raise BlobError unless an update has 32 or `narrow` bits, and the tensors that its width requires."""
     if header.bits not in (32, narrow):
         raise BlobError(f"this kind of update has 32 or {narrow} bits, not {header.bits}", code=HEADER)
     _require_dtype_and_finite(tensors, DTYPES[f"I{header.bits}"].type)
@@ -419,7 +417,6 @@ def _require_stored_form(header: UpdateHeader, tensors: Tensors, narrow: int) ->
 
 
 def _require_dtype_and_finite(tensors: Tensors, dtype: type[np.generic]) -> None:
-    """Raise BlobError unless the tensors have this dtype and contain no NaN or infinity."""
     if tensors.dtype != np.dtype(dtype):
         raise BlobError(f"tensors of {tensors.dtype}, where {np.dtype(dtype)} is needed", code="FL-BLOB-DTYPE")
     if np.issubdtype(dtype, np.floating):

@@ -143,7 +143,6 @@ def _parse_header_json(text: bytes) -> dict[str, Any]:
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Build a dictionary from a JSON object's (key, value) pairs; raise ValueError if a key appears twice."""
     fields = dict(pairs)
     if len(fields) != len(pairs):
         raise ValueError("a key appears twice")

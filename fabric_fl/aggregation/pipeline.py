@@ -148,7 +148,6 @@ class _Run:
             self._wake_waiting_threads()
 
     def _wait_for_progress(self) -> None:
-        """Block until another thread reports progress or an error. The caller must hold the lock."""
         self._waiting += 1
         self._changed.wait()
         self._waiting -= 1

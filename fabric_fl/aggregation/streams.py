@@ -170,7 +170,6 @@ class StartStream:
             raise
 
     def _read_header(self, kind: str) -> None:
-        """Parse the header of the starting model or optimiser state, and check the file's size and kind."""
         length = header_length(self._file.read(8), self._blob.size)
         header, self.layout, self.slots = _parse_header_and_layout(self._file.read(length))
         self._dtype = DTYPES[header.dtype]
@@ -233,13 +232,11 @@ class StartStream:
 
 @lru_cache(maxsize=4)  # a task's models, and its states, all begin with the same bytes
 def _parse_header_and_layout(text: bytes) -> tuple[Header, Layout, tuple[str, ...]]:
-    """Parse a safetensors header; return it, its tensors' names and shapes, and the names of any optimiser arrays."""
     header = decode_header(text)
     return header, *read_layout(header)
 
 
 def _open_or_raise_unavailable(blob: BlobFile) -> FileIO:
-    """Open a blob's file; raise AggregationError if it cannot be opened or has the wrong size."""
     try:
         return open_blob(blob.path, blob.size)
     except OSError as error:

@@ -58,7 +58,6 @@ def recomputation_metadata(study: Study, model: Model, report: Report) -> dict[s
 
 
 def _legacy_regression_metadata(study: Regression, _model: Model, report: Report) -> dict[str, Any]:
-    """Return the scaling and options of a regression in the old task format, for the script that verifies it."""
     center, scale = _scaling(study)
     return {
         "how": "regression",
@@ -151,17 +150,14 @@ def _weighted_curves_metadata(study: WeightedCurves, model: Model, _report: Repo
 
 
 def _legacy_survival_metadata(study: Survival, _model: Model, _report: Report) -> dict[str, Any]:
-    """Return the groups and time steps of Kaplan-Meier curves in the old task format, for their verification script."""
     return {"how": "curves", "groups": study.groups, "steps": study.steps, "step": study.step}
 
 
 def _pooled_curves_metadata(study: Curves, model: Model, report: Report) -> dict[str, Any]:
-    """Return the groups and time steps of pooled Kaplan-Meier curves, for the browser script that verifies them."""
     return {**_legacy_survival_metadata(study.counted_by(model), model, report), "length": study.length}
 
 
 def _life_table_metadata(study: LifeTable, model: Model, _report: Report) -> dict[str, Any]:
-    """Return a life table's number of groups and step end times, for the script that verifies it in a browser."""
     shared_state, _ = study.unpack_model(model)
     ends = study.borders[study.steps(shared_state) + 1] / 10.0**study.time.decimals
     return {
@@ -173,7 +169,6 @@ def _life_table_metadata(study: LifeTable, model: Model, _report: Report) -> dic
 
 
 def _legacy_summary_metadata(study: Summary, _model: Model, _report: Report) -> dict[str, Any]:
-    """Return the variables and scaling of summary statistics in the old task format, for verification in a browser."""
     rows = [
         {"term": factor.name, "place": place, "sign": 1, "gap": None, "base": None}
         | {"center": factor.center, "scale": factor.scale}

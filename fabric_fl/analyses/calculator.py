@@ -114,7 +114,6 @@ def _no_calculator_error(message: str) -> StudyError:
 
 
 def _federated_regression_calculator(study: FederatedRegression, model: Model) -> Calculator:
-    """Build the risk calculator of a committed multi-round regression, with its covariance if that is known."""
     fit = fit_of(study, model)
     predictors, joined = study.predictors(fit.state), dict[str, dict[int, int]]()
     for column, level, other in study.design.joins(study.verdicts(fit.state).why):

@@ -60,7 +60,6 @@ def planned_analysis(kind: str, _options: str, terms: DataSpec) -> Analysis | No
 
 
 def _parse_options(options: str | Mapping[str, Any]) -> dict[str, Any]:
-    """Return an analysis's options from JSON or a mapping, without kind and package; {} if they are invalid."""
     try:
         fields = dict(json.loads(options) if isinstance(options, str) else options)
     except (TypeError, ValueError, RecursionError):
@@ -69,7 +68,6 @@ def _parse_options(options: str | Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _added_class(kind: str) -> type[Study] | None:
-    """Return the `Study` class that a plug-in registers for a kind; None if there is none, or it fails to load."""
     try:
         added = None if kind in OTHERS else load_plugin(kind)
     except AddedKindError:

@@ -209,7 +209,6 @@ def _altered_part_finding(part: str, offset: int) -> Finding:
 
 
 def _read_header_size(file: BinaryIO, name: str) -> int | None:
-    """Read a tar header and return the size that it states; None unless it is the canonical header for `name`."""
     header = file.read(BLOCK)
     try:
         size = tarfile.TarInfo.frombuf(header, "ascii", "strict").size
@@ -226,7 +225,6 @@ def _canonical_tar_header(name: str, size: int) -> bytes:
 
 
 def _write_tar_member(target: BinaryIO, name: str, content: bytes | Path) -> None:
-    """Append one file to a tar archive: its header, its content and the padding."""
     size = len(content) if isinstance(content, bytes) else content.stat().st_size
     target.write(_canonical_tar_header(name, size))
     with _open_content(content) as source:
@@ -242,7 +240,6 @@ def _open_content(content: bytes | Path) -> BinaryIO:
 
 
 def _read_in_chunks(source: BinaryIO, size: int) -> Iterator[bytes]:
-    """Yield a stream's next `size` bytes in chunks, stopping early if the stream ends."""
     while size > 0:
         chunk = source.read(min(size, _CHUNK))
         if not chunk:

@@ -37,7 +37,6 @@ def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
 
 
 def _trainer_privacy_budgets(ledger: FLLedger, task: Task) -> dict[str, Budget]:
-    """Return the privacy budget for the task's purpose of each trainer that has one, by MSP ID."""
     budgets = {budget.participant: budget for budget in ledger.records(Budget) if budget.purpose == task.purpose}
     return {trainer: budgets[trainer] for trainer in task.trainers if trainer in budgets}
 

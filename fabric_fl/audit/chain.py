@@ -251,7 +251,6 @@ def _parse_block(data: bytes) -> common_pb2.Block:
 def _check_certificate_period(
     identity: Identity, moment: datetime.datetime | None, who: str, where: str
 ) -> Iterator[Finding]:
-    """Yield a finding if an identity's certificate was not valid at the given time."""
     certificate = identity.certificate
     if moment and not certificate.not_valid_before_utc <= moment <= certificate.not_valid_after_utc:
         message = f"{who}'s certificate was not valid on {moment:%Y-%m-%d %H:%M}"
@@ -259,7 +258,6 @@ def _check_certificate_period(
 
 
 def _envelope_timestamp(envelope: bytes) -> datetime.datetime | None:
-    """Return the timestamp in a transaction envelope's channel header, in UTC; None if it is malformed."""
     try:
         timestamp = unpack_envelope(envelope).channel_header.timestamp
         return datetime.datetime.fromtimestamp(timestamp.seconds, datetime.UTC)
@@ -268,7 +266,6 @@ def _envelope_timestamp(envelope: bytes) -> datetime.datetime | None:
 
 
 def _creator_msp_id(envelope: bytes) -> str | None:
-    """Return the MSP ID of a transaction envelope's creator; None if the envelope is malformed."""
     try:
         return Identity.deserialize(unpack_envelope(envelope).signature_header.creator).msp_id
     except (MalformedMessage, InvalidIdentity):

@@ -296,7 +296,6 @@ def _check_settlement(records: RoundRecords, held: Settlement, openings: Mapping
 def _differing_entries(
     held: Mapping[str, int], computed: Mapping[str, int]
 ) -> Iterator[tuple[str, int | None, int | None]]:
-    """Yield (key, recorded value, recomputed value) for each key at which two dictionaries differ."""
     for name in sorted({*held, *computed}):
         if held.get(name) != computed.get(name):
             yield name, held.get(name), computed.get(name)
@@ -313,7 +312,6 @@ def _first_difference(held: Sequence[str], computed: Sequence[str]) -> str | Non
 
 
 def _join_names(organisations: Sequence[str]) -> str:
-    """Join organisations' names with commas; return "nobody" if there are none."""
     return ", ".join(organisations) or "nobody"
 
 

@@ -107,7 +107,6 @@ def _differing_fields(round_: Round, attestation: Attestation, given: Aggregatio
 def _describe_set_difference(
     round_: Round, model: Model | None, attestation: Attestation, recomputation: Recomputation
 ) -> str:
-    """Describe in words which updates an attestation covers that its round does not, and the other way round."""
     if model is not None and attestation.attempt == model.attempt:
         expected = {*model.included, *model.refused}
     elif round_.included is not None and attestation.attempt == round_.attempt:

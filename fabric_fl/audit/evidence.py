@@ -135,7 +135,6 @@ def _rounds(read: Query, task: str) -> list[Any]:
 
 
 def _query_chaincode_definition(network: Network, chaincode: str) -> dict[str, Any]:
-    """Return the chaincode definition's version and sequence number, and which organisations approved it."""
     arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=chaincode).SerializeToString()
     answer = network.contract("_lifecycle").evaluate_locally("QueryChaincodeDefinition", arguments)
     definition = lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer)

@@ -177,7 +177,6 @@ def is_valid_model(files: Files, task: Task, layout: Layout) -> bool:
 
 
 def _is_valid_tensor_file(file: BlobFile, header: Header) -> bool:
-    """Return whether a file has this header and only finite values. Uses constant memory."""
     prefix = header.encode()
     if file.size != header.file_size:
         return False

@@ -161,7 +161,6 @@ class Replay:
         yield from check_budgets(self._ledger, self._task)
 
     def _read_round_records(self, round_: Round, before: Round | None, refused: Mapping[str, str]) -> RoundRecords:
-        """Read a committed round's model record, updates, validators' signed results and scores from the ledger."""
         return RoundRecords(
             task=self._task,
             round=round_,
@@ -209,7 +208,6 @@ class Replay:
     def _check_uncommitted_round(
         self, round_: Round, before: Round | None, refused: Mapping[str, str]
     ) -> UncommittedRound:
-        """Check the trainer selection and the attestations of a round that was aborted or is still running."""
         updates = self._ledger.updates(self._task.id, round_.number)
         attested = self._ledger.attestations(self._task.id, round_.number)
         findings = list(check_selection(self._task, round_, before, refused, self._context))

@@ -72,7 +72,6 @@ def compare_roots(
 
 
 def _read_pem_certificates(file: Path) -> list[x509.Certificate]:
-    """Return the X.509 certificates in a PEM file; raise an error (FL-AUDIT-ROOTS) if it holds none."""
     try:
         return x509.load_pem_x509_certificates(file.read_bytes())
     except ValueError as error:

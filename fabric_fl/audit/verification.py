@@ -93,7 +93,6 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
 
 
 def _has_valid_lists(about: Mapping[str, Any]) -> bool:
-    """Return whether an audit export's manifest lists omitted rounds as integers, and missing digests as strings."""
     numbers, digests = about.get("withheld", ()), about["missing"]
     return all(type(number) is int for number in numbers) and all(isinstance(digest, str) for digest in digests)
 
@@ -143,7 +142,6 @@ def _check_contents(archive: Archive) -> list[Finding]:
 
 
 def _check_roots(archive: Archive, chain: Chain, trusted: Sequence[x509.Certificate] | None) -> list[Finding]:
-    """Return findings if an export's root certificates differ from the channel's, or from the trusted ones."""
     own, listed = root_certificates(chain.roots), archive.names("certificates")
     findings = [
         Finding("certificate", Path(name).stem, "these are not the channel's root certificates", name)

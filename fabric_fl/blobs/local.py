@@ -200,7 +200,6 @@ class Directory:
                 os.close(descriptor)
 
     def _publish_temporary_file(self, temporary: Path, digest: str, *, durable: bool = True) -> None:
-        """Rename a temporary file to its digest, converting operating system errors to `BlobStoreError`."""
         with self.translate_write_errors():
             self._rename_to_digest(temporary, digest, durable=durable)
 

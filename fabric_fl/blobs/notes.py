@@ -76,7 +76,6 @@ class Note:
             self._place._pipe(*self._remote_file(self._place), content)
 
     def _delete(self) -> None:
-        """Delete the note's file."""
         if isinstance(self._place, Directory):
             (self._place.root / self._name).unlink(missing_ok=True)
         else:
@@ -84,7 +83,6 @@ class Note:
             filesystem.rm_file(path)
 
     def _remote_file(self, place: Remote) -> tuple[Any, str]:
-        """Return a remote store's fsspec file system, and the note's path within it."""
         filesystem, root = place._place
         return filesystem, f"{root}/{self._name}"
 

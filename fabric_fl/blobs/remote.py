@@ -343,7 +343,6 @@ class Remote:
                 pass
 
     def _upload(self, digest: str, source: Path | bytes, size: int) -> Steps:
-        """Upload a file or bytes as a blob, and record the progress."""
         self.uploading.start(digest, size)
         try:
             for count in self._send(digest, source, size):

@@ -54,7 +54,6 @@ class WebServer(Remote):
         self._tls = tls if url.startswith("https://") else None
 
     def _open(self) -> tuple[Any, str]:
-        """Return the fsspec file system for the server, and the store's URL without a password."""
         url, options = _http_url_and_options(self._url)
         if self._tls is not None:
             options["ssl"] = self._tls()

@@ -175,7 +175,6 @@ def _organisation_folder(profile: Path) -> Path:
 
 
 def _load_request(profile: Path, task: str) -> tuple[Approvals, ApprovalRequest]:
-    """Return the organisation's store of approvals, and its request for approval to share data in `task`."""
     from fabric_fl.workspace.approvals import Approvals
     from fabric_fl.workspace.folder import Workspace
 
@@ -205,7 +204,6 @@ def _decision_line(decision: Decision) -> str:
 
 
 def _approval_request_json(request: ApprovalRequest) -> dict[str, object]:
-    """Return a request for internal approval to share data in a task as a dict for JSON output."""
     from dataclasses import asdict
 
     return {"task": request.task, "digest": request.digest, "by": request.by, "at": request.at} | asdict(

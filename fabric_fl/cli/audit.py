@@ -59,7 +59,6 @@ class _TaskOrCommand(Group):
         return super().parse_args(ctx, args)
 
     def _first_positional_index(self, args: Sequence[str]) -> int:
-        """Return the index of the first argument after the leading options."""
         options = (each for each in self.commands["task"].params if isinstance(each, click.Option))
         with_value = {name for option in options if not option.is_flag for name in option.opts}
         at = 0

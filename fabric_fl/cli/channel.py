@@ -31,7 +31,6 @@ def channel() -> None:
 
 
 def _with_proposal_options(command: F) -> F:
-    """Add the output FILE argument, `--home` or `--profile`, and the output format options to a command."""
     file = output_argument("file", click.Path(path_type=Path, dir_okay=False))
     return file(home_or_profile(with_output(command)))
 

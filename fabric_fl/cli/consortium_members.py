@@ -116,7 +116,6 @@ def follow(no_wait: bool, profile: Path, out: Output) -> None:
 
 
 def _membership_manager(profile: Path, ledger: object) -> Members:
-    """Return the `Members` object that admits and dismisses organisations, with its progress printed to stderr."""
     from fabric_fl.network.membership.members import Members
 
     return Members(profile, ledger, notify=lambda line: click.echo(line, err=True))  # type: ignore[arg-type]

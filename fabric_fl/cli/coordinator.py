@@ -240,7 +240,6 @@ def _require_web_packages() -> None:
 
 
 def _membership_manager(profile: Path, session: Session, home: Path) -> Members | None:
-    """Return the membership manager of the network in `home`, or None if no network was started there."""
     if not (home / "network.json").exists():
         return None
     from fabric_fl.network.membership.members import Members
@@ -249,7 +248,6 @@ def _membership_manager(profile: Path, session: Session, home: Path) -> Members 
 
 
 def _follow_membership_changes(members: Members) -> None:
-    """Keep updating this organisation's network nodes as members join or leave, continuing after errors."""
     for _ in members.keep_following(logger.info, _FOLLOW_S, continue_on_error=True):
         pass
 

@@ -161,7 +161,6 @@ def with_yes_and_no(command: F) -> F:
 
 
 def _with_optional_profile(command: F) -> F:
-    """Add an optional `--profile`, the organisation's folder, to a command."""
     return click.option(
         "--profile",
         envvar="FABRIC_FL_PROFILE",
@@ -173,7 +172,6 @@ def _with_optional_profile(command: F) -> F:
 
 
 def _schema_of(schema: Path | None, task: str | None, profile: Path | None) -> Schema:
-    """Return the schema from the file of `--schema`, or from the task of `--task`."""
     from fabric_fl.data import read_schema
 
     if (schema is None) == (task is None):
@@ -188,7 +186,6 @@ def _exceeds_memory_read_limit(file: Path) -> bool:
 
 
 def _parse_name_value_pairs(given: tuple[str, ...], option: str) -> dict[str, str]:
-    """Parse the NAME=VALUE arguments of a repeatable option into a dict."""
     from fabric_fl.data.options import merge_mappings, split_pair
 
     pairs: dict[str, str] = {}
@@ -308,7 +305,6 @@ def _first_missing_column(schema: Schema, problems: Sequence[Problem]) -> str | 
 
 
 def _first_invalid_yes_no_column(schema: Schema, problems: Sequence[Problem]) -> str | None:
-    """Return the name of the first column in which `problems` report a cell that is neither yes nor no, or None."""
     return next(
         (
             column.name
@@ -600,14 +596,12 @@ def _count_text(count: int, few: int) -> int | str:
 
 
 def _histogram_sparkline(cells: Sequence[int]) -> str:
-    """Draw a histogram as one line of block characters, with two bins per character."""
     pairs = [cells[index] + cells[index + 1] for index in range(0, len(cells), 2)]
     highest = max(pairs) or 1
     return "".join(" ▁▂▃▄▅▆▇█"[-(-8 * pair // highest)] for pair in pairs)
 
 
 def _load_data_spec(task: str, profile: Path | None) -> DataSpec:
-    """Fetch a task from the ledger, and return its data specification: the schema and initial counts."""
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.tasks.taskgroup import Question
 
@@ -618,7 +612,6 @@ def _load_data_spec(task: str, profile: Path | None) -> DataSpec:
 
 
 def _data_spec_of(task: Task) -> DataSpec:
-    """Parse a task record's data specification; raise `SchemaError` if the task has no schema."""
     from fabric_fl.data import DataSpec, SchemaError
 
     if task.data is None:

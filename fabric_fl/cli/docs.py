@@ -19,7 +19,6 @@ def pages() -> dict[str, Path]:
 
 
 def _find_manual_page(_context: click.Context, _argument: click.Parameter, given: str | None) -> Path | None:
-    """Return the file of the manual's page with this name. A link such as docs/data.md#units is accepted too."""
     if given is None:
         return None
     known, name = pages(), Path(given.partition("#")[0]).stem.lower()

@@ -46,7 +46,6 @@ def _check_json(check: Check) -> dict[str, object]:
 
 
 def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
-    """Run the health checks on the network that `--home` names, or else the profile's or the default network."""
     from fabric_fl.network.directory import Home
     from fabric_fl.network.doctor import examine, examine_channel
 
@@ -58,7 +57,6 @@ def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
 
 
 def _print_check_result(check: Check) -> None:
-    """Print "ok" for a network health check that passed, or else each problem or warning with its remedy."""
     if not (check.findings or check.warnings):
         click.echo(f"ok       {check.name}")
     for word, findings in (("problem", check.findings), ("warning", check.warnings)):

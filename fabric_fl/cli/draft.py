@@ -201,7 +201,6 @@ def _draft_part(file: Path, target: str | None, options: ReadingOptions, profile
 
 
 def _own_name(profile: Path) -> str:
-    """Return the organisation's registered name, or its MSP ID if it has not registered or the name is ambiguous."""
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.sdk.names import references
 
@@ -210,7 +209,6 @@ def _own_name(profile: Path) -> str:
 
 
 def _prompt_target(file: Path, options: ReadingOptions) -> str:
-    """Ask on the terminal which column of the file to predict; without a terminal, raise a usage error."""
     from fabric_fl.data.mapping.infer_schema import headers_of
 
     headers = headers_of(file, options)

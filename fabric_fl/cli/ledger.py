@@ -79,7 +79,6 @@ def describe(profile: Path, out: Output) -> None:
 
 
 def _format_time(timestamp_ms: int) -> str:
-    """Format a Unix time in milliseconds as ISO 8601 in UTC, or as the plain number if it is out of range."""
     try:
         return datetime.fromtimestamp(timestamp_ms / 1000, UTC).isoformat(timespec="milliseconds")
     except (OverflowError, ValueError, OSError):  # Clients choose their timestamps, which can be out of range.
@@ -87,7 +86,6 @@ def _format_time(timestamp_ms: int) -> str:
 
 
 def _parse_field_filters(where: tuple[str, ...]) -> dict[str, str | int]:
-    """Parse FIELD=VALUE arguments into a dict. Values that consist of digits become integers."""
     fields: dict[str, str | int] = {}
     for text in where:
         name, equals, value = text.partition("=")

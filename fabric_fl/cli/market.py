@@ -153,7 +153,6 @@ def volumes(profile: Path, out: Output) -> None:
 
 
 def _offer_table_row(offer: Offer) -> tuple[object, ...]:
-    """Return the cells of one offer to sell tokens, for the printed table of offers."""
     from fabric_fl.ledger.money import in_major_units
 
     return (

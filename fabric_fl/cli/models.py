@@ -230,5 +230,4 @@ def _round_to_4_significant_digits(value: float) -> float:
 
 
 def _format_number(value: float, mark: str) -> str:
-    """Format a number to four significant digits with the decimal mark `mark`; "" for NaN."""
     return "" if value != value else f"{value:.4g}".replace(".", mark)  # noqa: PLR0124 - not a number

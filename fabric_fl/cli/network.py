@@ -203,7 +203,6 @@ def install(
 
 
 def _progress_lines() -> Callable[[str, int, int | None], None]:
-    """Return a download callback that prints a line at an archive's start, after every 10 MB, and at its end."""
     printed: dict[str, int] = {}
 
     def report(name: str, done: int, size: int | None) -> None:
@@ -451,7 +450,6 @@ def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
 
 
 def _choose_consortium(path: Path | None, organisations: int | None, last: Plan | None) -> Consortium:
-    """Return the consortium to start: from `--orgs`, else its YAML file, else the last start, else the default."""
     if organisations:
         return Consortium.default(organisations)
     if path or _CONSORTIUM.exists():

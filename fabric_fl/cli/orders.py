@@ -100,7 +100,6 @@ def list_(buyer: str | None, provider: str | None, status: str | None, profile: 
 
 
 def _order_table_row(order: Order) -> tuple[object, ...]:
-    """Return the cells of one order for computing work, for the printed table of orders."""
     return (
         *(order.buyer, order.request_id, order.provider, order.service, order.quantity),
         *(order.amount, order.status, order.ended_by, order.job),

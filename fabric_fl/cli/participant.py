@@ -264,7 +264,6 @@ def run(
 
 @contextmanager
 def _interruptible(task: str) -> Iterator[None]:
-    """On Ctrl-C within the context, print that the same command resumes the task, and exit with status 130."""
     try:
         yield
     except KeyboardInterrupt:
@@ -373,7 +372,6 @@ def _take_part(
 
 
 def _preload_table(me: Participant, task: Task) -> None:
-    """Read the organisation's table with the task's schema now; its trainer caches the records for later rounds."""
     from fabric_fl.data import DataSpec
 
     if me.table is not None and task.data is not None:
@@ -440,7 +438,6 @@ def _ask_about_spending(me: Participant, task: str) -> None:
 
 
 def _hint(task: str, ledger: FLLedger) -> str:
-    """Return "Did you mean …?" if a task has a similar ID, else ""."""
     similar = difflib.get_close_matches(task, [known.id for known in ledger.tasks()], n=1, cutoff=0.75)
     return f"Did you mean {similar[0]}? " if similar else ""
 

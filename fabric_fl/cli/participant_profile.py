@@ -180,7 +180,6 @@ def revoke(purpose: str, number: int, profile: Path, out: Output) -> None:
 
 
 def _print_outcome(done: ActionResult[Record], out: Output) -> None:
-    """Print an action's outcome and its consequences, each with its follow-up command if it has one."""
     lines = [str(done.message)]
     for sentence, command in done.notices:
         lines += [sentence] if sentence else []

@@ -121,7 +121,6 @@ def _short_status_line(progress: RoundProgress) -> str:
 
 
 def _full_status_line(progress: RoundProgress) -> str:
-    """Return a round's status, details, metrics and refused updates in one line, for output that is not a terminal."""
     parts = [
         f"round {progress.round} for model {progress.j}: {progress.status}",
         *_details(progress),

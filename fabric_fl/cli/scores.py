@@ -102,7 +102,6 @@ def scores(
 
 
 def _scores_of(round_scores: Sequence[Mapping[str, RoundScore]], msp_id: str) -> list[int]:
-    """Return one organisation's score in each round in which it was scored."""
     return [mark for settled in round_scores if msp_id in settled and (mark := settled[msp_id].mark) is not None]
 
 
@@ -183,7 +182,6 @@ def _show_refusals(refused: Sequence[Refusal]) -> None:
 
 
 def _show_curves(contributed: Contributions) -> None:
-    """Print a sparkline of each organisation's contribution over the rounds, all on the same scale."""
     curves, numbers = contributed.curves(), list(contributed.rounds)
     if not curves or len(numbers) < 2:
         return
@@ -220,7 +218,6 @@ def _show_rounds(
 
 
 def _scorer_metrics(ledger: FLLedger, task: str, settlement: Settlement) -> dict[str, dict[str, int]]:
-    """Return the metrics that each scoring validator published on the ledger for a settled round, by MSP ID."""
     return {
         attestation.organisation: dict(opening.metrics)
         for attestation, opening in ledger.attestations(task, settlement.round)

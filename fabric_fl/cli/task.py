@@ -118,7 +118,6 @@ def _print_notes(notes: Iterable[str]) -> None:
 
 
 def _print_created_task(created: Task, out: Output, noise: str = "", read: Iterable[str] = ()) -> None:
-    """Print a new task's trainers, who can read their updates, and the notices on trust and privacy."""
     from fabric_fl.reporting.validators import trust_notice
     from fabric_fl.reporting.visibility import who_reads
 

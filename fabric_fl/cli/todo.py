@@ -106,7 +106,6 @@ def _complete_own_step(step: Step, private: Path, profile: Path) -> Step:
 
 
 def _format_steps(steps: Sequence[Step], names: dict[str, str], me: str) -> list[str]:
-    """Format each next step as three lines: what to do and who does it, why, and the command."""
     lines = []
     for step in steps:
         begins = f"Next{_addressee(step, names, me)}" if step.must else "You may"
@@ -125,7 +124,6 @@ def _addressee(step: Step, names: dict[str, str], me: str) -> str:
 
 
 def _with_names(text: str, names: dict[str, str]) -> str:
-    """Replace the MSP IDs in a text with the organisations' registered names."""
     from fabric_fl.ledger.display_names import named
 
     return named(text, names)

@@ -136,7 +136,6 @@ def _parse_impossible_levels(place: Field) -> dict[str, tuple[str, ...]]:
 
 
 def _parse_time_horizon(place: Field) -> float:
-    """Parse an analysis plan's `at` field: the positive follow-up time up to which risks are compared."""
     time = place.number()
     if not 0 < time < 10**9:
         raise place.error(f"expected a time after 0 in the unit of the time column, such as 365, found {time}")
@@ -144,7 +143,6 @@ def _parse_time_horizon(place: Field) -> float:
 
 
 def _parse_survival_curve_options(place: Field) -> dict[str, Any]:
-    """Parse an analysis plan's `curves` field, which needs `time` and may have `by` and `step`, into a dict."""
     place.mapping(("time",), ("by", "step"))
     options: dict[str, Any] = place.json()
     return options

@@ -118,7 +118,6 @@ class ArrayFile:
 
     @contextmanager
     def _open_if_unchanged(self) -> Iterator[Any]:
-        """Open the file as a context manager, and raise `TableError` if it has changed or cannot be read."""
         try:
             with self.path.open("rb", buffering=0) as file:
                 if _file_identity(self.path) != self._state:
@@ -128,7 +127,6 @@ class ArrayFile:
             raise TableError(f"{self.path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from error
 
     def _read_consecutive_rows(self, file: Any, first: int, count: int) -> Array:
-        """Read `count` rows of the array from the open .npy file, starting at the row index `first`."""
         file.seek(self._start + first * self._row)
         rows = np.empty(count * self._row, np.uint8)
         done = 0

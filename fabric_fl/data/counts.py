@@ -71,7 +71,6 @@ def count_rounded(table: Table, uniform: KeyedUniform) -> Counts:
 
 
 def _check_max_count(counted: Counts) -> None:
-    """Raise `TableError` if a histogram has a count above `MAX_COUNT`."""
     if any(max(counts) > MAX_COUNT for counts in counted.values()):
         raise TableError(
             f"more than {MAX_COUNT} records fall into one range", code="FL-DATA-SIZE", remedy="Take a sample."
@@ -182,7 +181,6 @@ def scaling_constants(column: Number, counts: Mapping[str, Sequence[int]] | None
 
 
 def _format_as_decimal(value: Fraction) -> str:
-    """Format a fraction as decimal text, rounded to `_DIGITS` places and without trailing zeros."""
     steps = round(value * 10**_DIGITS)
     sign, digits = "-" * (steps < 0), f"{abs(steps):0{_DIGITS + 1}d}"
     return f"{sign}{digits[:-_DIGITS]}.{digits[-_DIGITS:]}".rstrip("0").rstrip(".")

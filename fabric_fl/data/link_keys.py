@@ -94,7 +94,6 @@ def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = No
 
 
 def _column_index(header: Row, name: str) -> int:
-    """Return the index of the identifier column `name` in a header row; raise `TableError` unless there is just one."""
     places = [place for place, cell in enumerate(header) if heading(str(cell)) == heading(name)]
     if len(places) != 1:
         known = ", ".join(str(cell) for cell in header if word_of(cell))
@@ -107,7 +106,6 @@ def _column_index(header: Row, name: str) -> int:
 
 
 def _cells_as_text(column: Sequence[object]) -> Iterator[str]:
-    """Yield a column's cells as strings: text unchanged, and numbers or dates as their normalised text."""
     for cell in column:
         yield cell if isinstance(cell, str) else word_of(cell)
 

@@ -245,7 +245,6 @@ def proposed_cuts(usual: tuple[str, str]) -> list[str]:
 
 
 def _format_cut_point(value: Fraction) -> str:
-    """Format a cut point as text: an integer exactly, and any other number with six significant digits."""
     return f"{Decimal(value.numerator) / Decimal(value.denominator):.6g}" if value.denominator > 1 else str(value)
 
 
@@ -319,7 +318,6 @@ def _parse_party(fields: Mapping[str, Field], words: Mapping[str, str], rules: S
 
 
 def _parse_cuts(place: Field, column: Column) -> tuple[str, ...]:
-    """Parse the cut points that divide a numeric column into levels; they must ascend within its plausible range."""
     if not isinstance(column, Number):
         raise place.error("only a number is cut into levels")
     cuts = tuple(_parse_cut_point_texts(place))
@@ -331,7 +329,6 @@ def _parse_cuts(place: Field, column: Column) -> tuple[str, ...]:
 
 
 def _parse_cut_point_texts(place: Field) -> Iterator[str]:
-    """Yield each entry of a column's `cuts` list as text, after checking that it is a decimal number."""
     for number in place.sequence(1, _MAX_CUTS):
         yield number.word(r"-?[0-9]{1,15}(\.[0-9]{1,15})?", "a number")
 

@@ -64,7 +64,6 @@ def merge_mappings(before: str, said: str) -> str:
 
 
 def _column_of_key(key: str) -> str:
-    """Return the column that a question's key names; "" if the question is about the whole table."""
     return key.rpartition(":")[0]
 
 

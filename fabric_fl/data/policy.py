@@ -63,7 +63,6 @@ def policy_of(place: Field) -> Policy:
 
 
 def _parse_distinct_names(place: Field, minimum: int) -> tuple[str, ...]:
-    """Parse a list of at least `minimum` names, such as a policy's actions; reject names equal after normalisation."""
     names: dict[str, str] = {}
     for field in place.sequence(minimum):
         name = field.word(_NAME, "a name")

@@ -99,7 +99,6 @@ def read_new_records(data: Any, schema: Schema, options: ReadingOptions | None =
 
 
 def _table_or_raise(examined: Examination) -> Table:
-    """Return the table that was read, or raise `TableError` with the first three problems found in it."""
     if examined.table is None or examined.problems:
         more = f"; and {len(examined.problems) - 3} more" if len(examined.problems) > 3 else ""
         raise TableError("; ".join(problem.text for problem in examined.problems[:3]) + more)
@@ -318,7 +317,6 @@ def _check_options(schema: Schema, options: ReadingOptions) -> None:
 
 
 def _option_error(message: str, remedy: str) -> TableError:
-    """Build the `TableError` (FL-DATA-OPTION) for an invalid option about how to read a table."""
     return TableError(message, code="FL-DATA-OPTION", remedy=remedy)
 
 
@@ -354,7 +352,6 @@ def _find_best_header(
 
 
 def _missing_column_problem(name: str, row: Row, header: Header) -> Problem:
-    """Build the `Problem` for a schema column that the file lacks, with a list of the file's unused headers."""
     unused = ", ".join(str(row[position]) for position in header.unused[:_MAX_LISTED_HEADERS])
     return Problem(f"no column for {name}", f"unused headers: {unused}" if unused else "")
 

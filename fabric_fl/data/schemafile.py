@@ -268,7 +268,6 @@ def _parse_category_levels(place: Field, fields: dict[str, Field]) -> tuple[Leve
 
 
 def _parse_text_list(fields: dict[str, Field], name: str) -> tuple[str, ...]:
-    """Parse an optional field that is a list of strings, without duplicates; empty if the field is absent."""
     if name not in fields:
         return ()
     return tuple(dict.fromkeys(field.word(_TEXT, "text") for field in fields[name].sequence()))

@@ -54,7 +54,6 @@ def ensure_certificate(folder: Path, host: str) -> str:
 
 
 def _load_or_create_root(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
-    """Return the device service's root CA certificate and its key, creating them on first use."""
     content = read_or_create_secret(folder / ROOT, _new_root)
     key = serialization.load_pem_private_key(content, None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
@@ -89,7 +88,6 @@ def _certificate_builder(name: str, issuer: x509.Name, key: ec.EllipticCurvePubl
 
 
 def _subject_alternative_names(certificate: Path) -> list[x509.GeneralName]:
-    """Return the subject alternative names in a PEM certificate file; an empty list if the file does not exist."""
     if not certificate.exists():
         return []
     parsed = x509.load_pem_x509_certificate(certificate.read_bytes())

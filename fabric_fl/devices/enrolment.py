@@ -39,7 +39,6 @@ def add_device(folder: Path, name: str, url: str, file: Path) -> None:
 
 
 def _parse_https_host(url: str) -> str:
-    """Return the host name of a plain https:// address; raise `DeviceError` for any other URL."""
     try:
         parts = urlsplit(url)
         surplus = (parts.path.strip("/"), parts.query, parts.fragment, parts.username)

@@ -267,7 +267,6 @@ def _sha256_of_secret(secret: str) -> bytes:
 
 @contextmanager
 def _database_errors(folder: Path) -> Iterator[None]:
-    """Context manager that turns SQLite and OS errors into a `DeviceError` about the register of devices."""
     try:
         yield
     except (sqlite3.Error, OSError) as error:

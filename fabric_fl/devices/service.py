@@ -199,7 +199,6 @@ class Service:
                 logger.warning("%s", error)
 
     def _authenticate_device(self, request: Request) -> str | None:
-        """Authenticate a request, and return the device's name; None if the credentials are wrong."""
         scheme, _, credentials = request.headers.get("authorization", "").partition(" ")
         name, _, secret = credentials.partition(":")
         return name if scheme == "Bearer" and self._register.recognises(name, secret) else None
@@ -329,7 +328,6 @@ async def _read_body(request: Request, size: int) -> bytearray:
 
 
 def _parse_example_count(text: str) -> int | None:
-    """Parse a number of examples; return None if the text is not a number or is too large."""
     return int(text) if re.fullmatch("[0-9]{1,16}", text) and int(text) <= _MAX_EXAMPLES else None
 
 

@@ -157,7 +157,6 @@ class DeviceTrainer:
         self._collector.close()
 
     def _holdout_trainer(self) -> NumpyTrainer:
-        """Return the local trainer that evaluates on held-out records; raise `DataError` if there are none."""
         if self._holdout is None:
             raise DataError(
                 "devices keep their data, and this organisation has no file of held-out records",

@@ -72,7 +72,6 @@ def _records(frame: Any, columns: Mapping[str, Callable[[Any], Any]]) -> list[Re
 
 
 def _parse_yes_no(value: Any) -> bool | None:
-    """Return True for "yes" or "y", False for "no" or "n", and None for anything else."""
     word = str(value).strip().lower()
     return {"yes": True, "y": True, "no": False, "n": False}.get(word)
 

@@ -50,7 +50,6 @@ class FileStyle:
                 writer.writerow([self._format_cell(column, record[column]) for column in columns])
 
     def _format_cell(self, column: str, value: Any) -> str:
-        """Return a value as a CSV cell's text, with this organisation's category labels, units and decimal mark."""
         if value is None or value != value:  # noqa: PLR0124 - not a number
             return self.missing
         if isinstance(value, bool):

@@ -127,7 +127,6 @@ def write_files(home: Path) -> tuple[dict[str, Path | None], Path]:
 
 
 def _partial_schema_file_name(holder: Holder) -> str:
-    """Return the name of the YAML file in which an organisation describes its columns of the linked analysis."""
     return f"{Path(holder.file).stem}.part.yaml"
 
 

@@ -75,7 +75,6 @@ class ApprovalPolicy:
 
 
 def _import_approval_function(function: str) -> Any:
-    """Import a function of `workspace.sdk_approvals` by name; raise ApprovalsUnavailableError if that fails."""
     try:
         return import_object(f"fabric_fl.workspace.sdk_approvals:{function}")
     except ImportError as error:

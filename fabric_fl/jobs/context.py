@@ -184,7 +184,6 @@ class OrganisationContext:
         self.notify(f"{why}: its part in {name_of(task)} has ended{how}")
 
     def _has_left_on_ledger(self) -> bool:
-        """Return whether the ledger shows that this organisation has left the network; False if it cannot be read."""
         with contextlib.suppress(GatewayError, LedgerRefused):
             return self.msp_id in who_left(self.ledger)
         return False

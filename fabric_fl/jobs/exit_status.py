@@ -72,7 +72,6 @@ def clear_exit_status(private: Path, task: str) -> None:
 
 
 def _write_exit_status(file: Path, code: str = "", message: str = "", remedy: str = "") -> None:
-    """Write the time at which a job ended, and its error if any, to a JSON file. A failed write is ignored."""
     now = datetime.datetime.now(datetime.UTC)
     status = ExitStatus(code, message, remedy, f"{now:%Y-%m-%d %H:%M}")
     with suppress(OSError):  # a failed write must not hide the job's own error

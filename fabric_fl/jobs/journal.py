@@ -339,7 +339,6 @@ def _read_json_object(path: Path) -> dict[str, Any] | None:
 
 
 def _write_json_object(path: Path, fields: dict[str, Any]) -> None:
-    """Write a JSON file atomically and durably."""
     with writing(path):
         write_atomically(path, json.dumps(fields, sort_keys=True), mode=PRIVATE, durable=True)
 

@@ -150,7 +150,6 @@ def _acquire_job_lock(file: IO[str], folder: Path, task: str, waits: Callable[[s
 
 
 def _read_lock_owner(folder: Path) -> LockOwner:
-    """Return the process that last took a task's job lock, or a placeholder if its record cannot be read."""
     with suppress(OSError, ValueError, TypeError):
         return LockOwner(**json.loads((folder / _RECORD).read_text(encoding="utf-8")))
     return LockOwner(0, "an unknown machine", "an unknown time")

@@ -102,14 +102,12 @@ class Patience:
         self._timer.reset(but)
 
     def _is_switched_off(self, msp_id: str, since: float, total_s: float) -> bool:
-        """Return whether an organisation has been silent for long enough, in a task without a deadline."""
         member = self._lookout.member(msp_id)
         is_silent = self._lookout.is_silent(msp_id, since, _SILENCE_AGAIN_S if member.has_stayed_silent else SILENCE_S)
         # Earlier releases give no signs of life, so an organisation without any gets the whole `patience_s`.
         return is_silent and (member.sign is not None or total_s >= self._task.patience_s)
 
     def _is_transferring(self, since: float, seconds: float) -> bool:
-        """Return whether this organisation's own transfers have made progress within the last `seconds`."""
         downloads = self._store.downloads()
         # Trainers may be waiting for the model that is being uploaded. Without a deadline, they show that themselves.
         is_uploading = has_deadline(self._task) and bool(self._store.uploads())

@@ -136,7 +136,6 @@ def _require_table_fits_task(member: OrganisationContext, task: Task) -> None:
 
 
 def _warn_undeclared(member: OrganisationContext, purpose: str) -> None:
-    """Log a warning if the organisation has no valid declaration that its data may be used for this purpose."""
     declared = [
         declaration for declaration in member.ledger.declarations(member.msp_id) if declaration.purpose == purpose
     ]

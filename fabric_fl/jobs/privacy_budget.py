@@ -211,7 +211,6 @@ class Spending:
         return budget
 
     def _correct_ledger_spending(self, budget: Budget, kept: Spent) -> None:
-        """Report the locally recorded spending of a privacy budget to the ledger, and notify the user."""
         known = self._ledger.recall_spent(budget.purpose, kept)
         self._notify(
             f"The ledger had too low an amount for what {self._msp_id} has spent for {budget.purpose}, as happens "
@@ -241,7 +240,6 @@ def _elementwise_max(known: Spent | None, new: Spent) -> Spent:
 
 
 def _parse_spent_file(record: Any) -> dict[str, Spent]:
-    """Return the spent privacy budget of each purpose from the file's JSON, after checking its schema version."""
     if record["schema"] != _SCHEMA:
         raise ValueError(f"version {record['schema']} is not known")
     return {purpose: _parse_divergences(spent) for purpose, spent in record["spent"].items()}

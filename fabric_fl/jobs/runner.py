@@ -166,7 +166,6 @@ class Job:
         return status.is_update_due and abilities(self._context.trainer).answers_at_once is not None
 
     def _store_of(self, msp_id: str) -> BlobStore | None:
-        """Return an organisation's blob store; None if it is not configured here."""
         return self._member.store if msp_id == self._member.msp_id else self._member.others.get(msp_id)
 
     def _call_status_callback(self, status: TaskStatus | None) -> None:
@@ -258,7 +257,6 @@ class _Refusals:
         self._last, self._times = "", 0
 
     def _is_suspended(self) -> bool:
-        """Return whether the ledger shows the organisation as suspended, and log a warning the first time."""
         participant = self._ledger.participant(self._msp_id)
         if participant.status == SUSPENDED and not self._has_warned:
             logger.warning("%s is suspended by the %s: waiting", self._msp_id, participant.suspended_by)

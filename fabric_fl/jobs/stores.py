@@ -126,7 +126,6 @@ def _warn_without_driver(msp_id: str, url: str) -> None:
 
 
 def _open_blob_store(settings: ParticipantFile, msp_id: str, location: Location, access: StoreAccess) -> BlobStore:
-    """Open an organisation's blob store, with the options that participant.json has for that kind of store."""
     if "://" not in location.url:
         return BlobStore(location.url)
     configured = _configured(settings, msp_id) or ""

@@ -34,7 +34,6 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...
 
 
 def _is_task_running(ledger: FLLedger, task: str) -> bool:
-    """Return whether the ledger shows the task as running; False if the ledger has no such task."""
     try:
         return bool(ledger.tolerant().head(task).status == RUNNING)
     except LedgerRefused:  # a task of another ledger

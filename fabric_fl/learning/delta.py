@@ -61,7 +61,6 @@ def align_to_weights(delta: Tensors, weights: Tensors, method: str) -> Tensors:
 
 
 def _arrays_in_model_order(delta: Tensors, weights: Tensors, method: str) -> list[Array]:
-    """Return the update's arrays in the order of the model's."""
     given, wanted = [_without_index(name) for name in delta], [_without_index(name) for name in weights]
     nameless = set(given) == {_NAMELESS}
     if given == wanted or (nameless and len(given) == len(wanted)):
@@ -80,7 +79,6 @@ def _without_index(name: str) -> str:
 
 
 def _numeric_array(values: ArrayLike) -> Array:
-    """Convert one array of a trainer's update to numpy; raise TrainerError if it does not hold numbers."""
     try:
         array = np.asarray(values)
     except (TypeError, ValueError) as error:  # rows of different lengths

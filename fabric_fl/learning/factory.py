@@ -93,7 +93,6 @@ def _read_features_and_labels(path: Path, *, held_out: bool) -> tuple[np.ndarray
 
 
 def _require_known_options(trainers: Sequence[Callable[..., Trainer]], options: Mapping[str, Any]) -> None:
-    """Raise OptionError for an option that none of these trainer classes takes as a keyword argument."""
     parameters = [parameter for kind in trainers for parameter in inspect.signature(kind).parameters.values()]
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
         return

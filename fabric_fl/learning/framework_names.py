@@ -116,7 +116,6 @@ def metric_names(metrics: Iterable[Any]) -> tuple[list[str], list[str]]:
 
 
 def _tff_optimizer_settings(optimizer: Any, name: str) -> Mapping[str, Any]:
-    """Return a TensorFlow Federated optimizer's settings; raise ModelError if a task cannot express them."""
     state = optimizer.initialize(tensorflow().TensorSpec((), np.float32))
     settings: dict[str, Any] = dict(optimizer.get_hparams(state))
     name = "sgdm" if settings.get("momentum") else name
@@ -128,7 +127,6 @@ def _tff_optimizer_settings(optimizer: Any, name: str) -> Mapping[str, Any]:
 
 
 def _keras_optimizer_settings(optimizer: Any, name: str) -> Mapping[str, Any]:
-    """Return a Keras optimizer's settings; raise ModelError if a task cannot express them."""
     settings: dict[str, Any] = optimizer.get_config()
     own = {setting: _constant_setting(settings[setting]) for setting in _supported_setting_names(name)}
     _require_same_settings(type(optimizer).__name__, settings, type(optimizer)(**own).get_config())
@@ -169,7 +167,6 @@ def _supported_setting_names(name: str) -> tuple[str, ...]:
 
 
 def _constant_setting(value: Any) -> float:
-    """Return an optimizer's setting as a float; raise ModelError if it is a schedule instead of a number."""
     if isinstance(value, Real) or is_tensor(value):
         return float(value)
     raise ModelError(
@@ -186,12 +183,10 @@ def _undo_float32_rounding(value: Any) -> float:
 
 
 def _top_level_package_name(thing: Any) -> str:
-    """Return the name of the top-level package that defines a class or function, such as `keras`; "" if unknown."""
     return str(getattr(thing, "__module__", "")).partition(".")[0]
 
 
 def _torch_loss_settings(module: Any) -> dict[str, Any]:
-    """Return the public attributes of a PyTorch loss, with the text "given" for each tensor such as `weight`."""
     tensors = {name: "given" for name, _ in module.named_buffers()}
     return {name: value for name, value in vars(module).items() if not name.startswith("_")} | tensors
 
@@ -214,7 +209,6 @@ def _differing_settings(given: Mapping[str, Any], usual: Mapping[str, Any]) -> l
 
 
 def _require_same_settings(what: str, given: Mapping[str, Any], usual: Mapping[str, Any]) -> None:
-    """Raise ModelError if a loss or optimizer has settings that differ from those which a task can express."""
     if differences := _differing_settings(given, usual):
         raise ModelError(
             f"a task cannot express {what} with {', '.join(differences)}",

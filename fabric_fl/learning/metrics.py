@@ -65,7 +65,6 @@ def is_known(loss: str, name: str) -> bool:
 
 
 def _metric_names_for_loss(loss: str) -> tuple[str, ...]:
-    """Return the metric names that suit a loss: classification metrics for cross-entropy, else regression metrics."""
     return ("accuracy", *_CLASS_METRICS) if "crossentropy" in loss else _REGRESSION_METRICS
 
 
@@ -182,17 +181,14 @@ def _auc(true: Flags, _chosen: Flags, certainty: Array) -> float | None:
 
 
 def _precision(true: Flags, chosen: Flags, _certainty: Array) -> float | None:
-    """Return the precision for one class; None if no example belongs to that class."""
     return float((true & chosen).sum() / max(1, int(chosen.sum()))) if true.any() else None
 
 
 def _recall(true: Flags, chosen: Flags, _certainty: Array) -> float | None:
-    """Return the recall for one class; None if no example belongs to that class."""
     return float((true & chosen).sum() / true.sum()) if true.any() else None
 
 
 def _f1(true: Flags, chosen: Flags, _certainty: Array) -> float | None:
-    """Return the F1 score for one class; None if no example belongs to that class."""
     return float(2 * (true & chosen).sum() / (true.sum() + chosen.sum())) if true.any() else None
 
 

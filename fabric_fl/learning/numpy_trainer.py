@@ -183,7 +183,6 @@ class NumpyTrainer(BaseTrainer):
         return len(self._checked_holdout(task, model))
 
     def _checked_holdout(self, task: TrainingTask, model: ModelBlob) -> Examples:
-        """Return the held-out examples, after checking that their shapes and labels fit the model."""
         self._read(task)
         holdout: Examples = self._held_out()
         _require_examples_fit_model(task, model, holdout)
@@ -197,7 +196,6 @@ class NumpyTrainer(BaseTrainer):
         return examples.weighted(self._class_weight) if self._class_weight else examples
 
     def _to_score_on(self, data: Any) -> Examples:
-        """Convert the held-out data to `Examples`, rejecting sample weights."""
         return Examples.held_out(data)
 
 
@@ -264,7 +262,6 @@ def require_sgd(task: TrainingTask) -> None:
 
 
 def _require_examples_fit_model(task: TrainingTask, model: ModelBlob, examples: Examples) -> None:
-    """Raise DataError unless the examples' features and labels suit the MLP's inputs, outputs and loss."""
     widths = widths_of(task, model)
     examples.require_features((widths[0],))
     if task.loss == "mean_squared_error":

@@ -27,5 +27,4 @@ def offering_own_code() -> Iterator[None]:
 
 
 def _is_caused_by_model_error(error: BaseException | None) -> bool:
-    """Return whether an exception is a ModelError, or was raised while one was being handled, at any depth."""
     return error is not None and (isinstance(error, ModelError) or _is_caused_by_model_error(error.__context__))

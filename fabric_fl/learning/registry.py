@@ -332,6 +332,5 @@ def export_of(kind: str, form: str) -> Export:
 
 
 def _missing_part_error(kind: str, part: str) -> ModelError:
-    """Return the error for a kind of model that lacks a capability, such as a trainer or predictions."""
     what, remedy = _OWN_CODE if part == "trainers" and kind_of(kind).own_code else _MISSING[part]
     return ModelError(f"the task's model is of the kind {kind!r}: {what}", code="FL-MODEL-KIND", remedy=remedy)

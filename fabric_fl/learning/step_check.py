@@ -53,7 +53,6 @@ def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], 
 def _differing_weight_names(
     names: Sequence[str], start: Sequence[Array], expected: Sequence[Array], actual: Sequence[Array]
 ) -> list[str]:
-    """Return the names of the weights in which two steps from the same start differ by more than rounding."""
     with np.errstate(all="ignore"):  # Enlarged weights may overflow; what is not finite is not compared.
         moves = [_largest_finite_or_zero(abs(after - before)) for after, before in zip(expected, start, strict=True)]
         # A gradient that is 0 in theory is rounding noise, which is small only beside the other gradients.
@@ -91,5 +90,4 @@ def synthetic_labels(loss: str, shape: Sequence[int], class_axis: int) -> Array:
 
 
 def _largest_finite_or_zero(values: Array) -> float:
-    """Return the largest finite value, or 0 if that is larger."""
     return float(np.max(values, initial=0, where=np.isfinite(values)))

@@ -191,14 +191,12 @@ def validate_predictions(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
 
 
 def _method_label(trainer: Trainer, name: str) -> str:
-    """Return the name of a trainer's method as error messages show it, such as `NumpyTrainer.train`."""
     if isinstance(organisation := getattr(trainer, "own_code_of", None), str):
         return f"`{'fit' if name == 'train' else name}` of {organisation}"
     return f"{type(trainer).__name__}.{name}"
 
 
 def _is_number(value: Any) -> bool:
-    """Return whether a value converts to a float and is not a string."""
     try:
         float(value)
     except (TypeError, ValueError):
@@ -207,6 +205,5 @@ def _is_number(value: Any) -> bool:
 
 
 def _short_repr(value: Any) -> str:
-    """Return a value's `repr` if it is short and on one line, and otherwise "a" and the name of its type."""
     text = repr(value)
     return text if len(text) <= 30 and "\n" not in text else f"a {type(value).__name__}"

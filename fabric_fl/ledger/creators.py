@@ -122,7 +122,6 @@ def _verified_envelope(answer: bytes, transaction: str) -> tuple[protoutil.Unpac
 
 
 def _mismatch_error(transaction: str, why: str) -> FabricFLError:
-    """Return the error for a peer's response that could not be verified as the requested transaction."""
     return FabricFLError(
         f"what the peer answers is not transaction {transaction[:16]}…: {why}",
         code="FL-LEDGER-CREATOR",

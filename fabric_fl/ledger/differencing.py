@@ -362,7 +362,6 @@ class _Elimination:
 
 
 def _weighted_sum(rows: Sequence[tuple[Sequence[int], int]], size: int) -> list[int]:
-    """Return the sum of `weight * vector` over (vector, weight) pairs, for integer vectors of length `size`."""
     total = [0] * size
     for row, times in rows:
         total = list(map(add, total, row if times == 1 else [times * value for value in row]))

@@ -179,7 +179,6 @@ class MaskedTasks:
         return [other for other in self.tasks if other.id in family - {task.id}]
 
     def _model_digests(self, task: Task) -> frozenset[str]:
-        """Return the digests of a task's global models, including its initial model."""
         if task not in self.tasks:
             return frozenset([task.model.initial])
         if task.id not in self._models:

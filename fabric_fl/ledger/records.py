@@ -144,7 +144,6 @@ class RecordCalls(ContractCalls):
             ) from None
 
     def _record_exists(self, key: str) -> bool:
-        """Return whether the ledger has a record under this key."""
         try:
             self.record(key)
         except LedgerRefused:

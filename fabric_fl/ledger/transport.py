@@ -131,11 +131,9 @@ class ContractCalls:
         return parsed(lambda items: tuple(read(item) for item in items), self._evaluate(function, *args))
 
     def _evaluate(self, function: str, *args: Any) -> bytes:
-        """Encode the arguments, query a contract function with retries, and return the response's bytes."""
         return (self._origin or self)._call_with_retry(self._contract.evaluate, function, *map(_encode_argument, args))
 
     def _submit(self, function: str, *args: Any) -> bytes:
-        """Encode the arguments, submit a contract transaction with retries, and return the response's bytes."""
         return (self._origin or self)._call_with_retry(self._contract.submit, function, *map(_encode_argument, args))
 
     def _call_with_retry(self, call: Callable[..., bytes], function: str, *args: str) -> bytes:
@@ -179,7 +177,6 @@ class ContractCalls:
 
 
 def _encode_argument(value: Any) -> str:
-    """Encode a contract call's argument as text: strings unchanged, integers in decimal, the rest as canonical JSON."""
     if isinstance(value, str):
         return value
     if isinstance(value, int):
@@ -191,7 +188,6 @@ def _encode_argument(value: Any) -> str:
 
 
 def _with_plain_integers(value: Any) -> Any:
-    """Convert integers of other types, such as NumPy's, to Python's `int` throughout nested lists and mappings."""
     if isinstance(value, Mapping):
         return {name: _with_plain_integers(item) for name, item in value.items()}
     if isinstance(value, list | tuple):

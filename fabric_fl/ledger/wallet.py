@@ -83,7 +83,6 @@ class Wallet:
         )
 
     def _earlier_request_record(self, kind: type[Record], request_id: str | None) -> dict[str, Any] | None:
-        """Return the ledger record of an earlier payment with this request ID, or None if there is none."""
         if request_id is None:
             return None
         try:

@@ -175,7 +175,6 @@ def _parse_blobs(entry: Field) -> str:
 
 
 def _parse_endorsement_policy(entry: Field) -> str:
-    """Validate consortium.yaml's `endorsement` field: "majority", "all", "any" or a signature policy's outer form."""
     meaning = "majority, all, any or a signature policy such as AND('Org1MSP.peer', 'Org2MSP.peer')"
     return entry.string(rf"{'|'.join(_IMPLICIT)}|(AND|OR|OutOf)\(.{{1,4096}}\)", meaning)
 
@@ -197,7 +196,6 @@ def _parse_block_batch_settings(entry: Field) -> Batch:
 
 
 def _parse_fabric_versions(entry: Field) -> Versions:
-    """Parse consortium.yaml's `fabric` field, the releases of Fabric and Fabric CA; reject Fabric older than 2.5."""
     fields = entry.mapping(("version", "ca"))
     versions = Versions(
         version=fields["version"].string(_VERSION, "a release of Fabric such as 3.1.5"),

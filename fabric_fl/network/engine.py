@@ -118,7 +118,6 @@ def missing_programs(environ: Mapping[str, str], home: Home | None = None) -> li
 
 
 def _required_fabric_programs(environ: Mapping[str, str]) -> Sequence[str]:
-    """Return the names of the Fabric binaries needed on this machine: only client tools if Docker runs the nodes."""
     return CLIENT_PROGRAMS if environ.get("FABRIC_RUNTIME") == "docker" else FABRIC_PROGRAMS
 
 
@@ -142,7 +141,6 @@ def find_program(name: str, environ: Mapping[str, str], home: Home | None = None
 
 
 def _split_search_path(listed: str) -> list[Path]:
-    """Split a list of folders in the format of PATH, skipping empty entries."""
     return [Path(folder) for folder in listed.split(os.pathsep) if folder]
 
 

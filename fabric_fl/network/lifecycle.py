@@ -322,7 +322,6 @@ def _check_chaincodes(consortium: Consortium, chaincodes: Sequence[ExternalChain
 
 
 def _refuse_taken_ports(listens: Mapping[str, Address], movable: Collection[Address]) -> None:
-    """Raise `PortTakenError` if another process already uses a port on which the network must listen."""
     for what, address in listens.items():
         if not is_free(address.host, address.port):
             raise PortTakenError(

@@ -251,7 +251,6 @@ def _differences(known: Plan, requested: Plan) -> Iterator[str]:
 
 
 def _describe_changed_settings(of: str, before: Mapping[str, object], now: Mapping[str, object]) -> Iterator[str]:
-    """Yield "NAME was OLD, now NEW" for each setting that differs between two dictionaries."""
     for name, value in before.items():
         if value != now[name]:
             yield f"{of}{name} was {_format_value(value)}, now {_format_value(now[name])}"
@@ -267,7 +266,6 @@ def _format_value(value: object) -> str:
 
 
 def _changed_network_remedy(home: Home, known: Plan, requested: Plan) -> str:
-    """Return advice for an operator who requested settings that the existing network cannot adopt."""
     undo = "A network keeps the members and settings of its first `up`. Undo the change"
     if known.here:  # The directory holds a company's CA and keys, which the channel's other members rely on.
         return f"{undo}, then run {home.command('network', 'up')}."

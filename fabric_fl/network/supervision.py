@@ -144,7 +144,6 @@ class Supervisor:
             raise NetworkError(f"supervisord did not start; {log} says why")
 
     def _last_log_line(self, name: str) -> str:
-        """Return the last line of a process's log file for an error message, or "it printed nothing"."""
         try:
             lines = (self._home.logs / f"{name}.log").read_text(errors="replace").strip().splitlines()
         except OSError:
@@ -152,7 +151,6 @@ class Supervisor:
         return lines[-1] if lines else "it printed nothing"
 
     def _reload(self) -> None:
-        """Have supervisord reread its configuration, and start, restart or remove the programs that changed."""
         with self._rpc() as rpc:
             ((added, changed, removed),) = rpc.reloadConfig()
             for group in [*changed, *removed]:
@@ -162,7 +160,6 @@ class Supervisor:
                 rpc.addProcessGroup(group)
 
     def _start_stopped_programs(self) -> None:
-        """Ask supervisord to start each program that is stopped, has exited or failed to start, without waiting."""
         idle = [process.name for process in self.processes() if process.state in ("STOPPED", "EXITED", "FATAL")]
         with self._rpc() as rpc:
             for name in idle:
@@ -171,7 +168,6 @@ class Supervisor:
 
     @contextmanager
     def _rpc(self) -> Iterator[Any]:
-        """Context manager that yields an XML-RPC proxy to supervisord, over its Unix socket."""
         from supervisor.xmlrpc import SupervisorTransport
 
         transport = SupervisorTransport(serverurl=f"unix://{self._home.supervisor_socket}")
@@ -239,7 +235,6 @@ def _program_section(program: Program) -> str:
 
 
 def _ini_section(name: str, **options: str) -> str:
-    """Format one section of supervisord.conf; reject values that supervisord would misread."""
     for option, value in options.items():
         if re.search(r"\s[;#]|\n", value):  # supervisord would read these as a comment or a new line.
             raise ValueError(f"supervisord cannot read {option} = {value!r}")
@@ -252,7 +247,6 @@ def _escape_percent(value: str) -> str:
 
 
 def _quote_environment_value(value: str) -> str:
-    """Quote a value for the `environment` option of supervisord.conf; reject one with a quotation mark."""
     if '"' in value:
         raise ValueError(f"supervisord cannot pass on the quotation mark in {value!r}")
     return f'"{_escape_percent(value)}"'

@@ -142,7 +142,6 @@ def _turn_notices(task: Task, in_form: bool) -> Iterator[str]:
 
 
 def _aggregation_notices(task: Task) -> Iterator[str]:
-    """Yield a warning if the task's aggregation rule leaves honest updates unpaid."""
     from fabric_fl.aggregation.rule_table import NAMED_RULES  # It loads numpy, which commands about the ledger avoid.
 
     named = NAMED_RULES.get(task.aggregation.rule)

@@ -152,7 +152,6 @@ def _disclosure(
 
 
 def _group_by_task(records: Iterable[Reveal | Exchange | Opening | Validation]) -> dict[str, list[Record]]:
-    """Return ledger records in lists, keyed by their task's ID."""
     sorted_: dict[str, list[Record]] = {}
     for record in records:
         sorted_.setdefault(record.task, []).append(record)

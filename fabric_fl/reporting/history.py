@@ -84,7 +84,6 @@ class RoundMetrics:
         return min(values), max(values)
 
     def _values_and_counts(self, name: str) -> list[tuple[float, int]]:
-        """Return (value, number of held-out records) for each validator that measured the named metric."""
         return [(own.metrics[name], own.examples or 0) for own in self.validators.values() if name in own.metrics]
 
 

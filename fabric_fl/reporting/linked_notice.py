@@ -36,7 +36,6 @@ def _linked_schema(task: Task) -> tuple[Schema, LinkedLayout]:
 
 
 def _collusion_warning(schema: Schema, crossing: LinkedLayout) -> str:
-    """Return a warning about what parties of a linked analysis can learn if they collude or fake their columns."""
     numbers = [
         column.name for column in schema.columns if isinstance(column, Number) and column.name not in crossing.cuts
     ]

@@ -295,12 +295,10 @@ def _continue_without(ledger: FLLedger, task: Task, left: tuple[str, ...], why: 
 
 
 def _start_task_command(task: str) -> str:
-    """Return the command line that starts a task without waiting for the trainers that have not joined."""
     return command_line("task", "start", task)
 
 
 def _rejected_update_steps(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
-    """Yield a to-do step that asks each organisation whose last update was rejected to send a corrected one."""
     if status.finished:
         return
     name = name_of(status.task)

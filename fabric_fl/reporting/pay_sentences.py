@@ -71,7 +71,6 @@ def loss_text(settlement: Settlement) -> str:
 
 
 def _loss_change_lines(before: Settlement | None, after: Settlement) -> Iterator[str]:
-    """Yield a sentence that says how the model's loss changed in a round, if the loss was measured."""
     first, second = before and loss_text(before), loss_text(after)
     if not second:
         return
@@ -84,7 +83,6 @@ def _loss_change_lines(before: Settlement | None, after: Settlement) -> Iterator
 
 
 def _checking_pay_lines(round_: RoundPay, msp_id: str) -> Iterator[str]:
-    """Yield the line that explains an organisation's payment for validating a round, if validation is paid."""
     if not round_.checking:
         return
     if msp_id in round_.checkers:
@@ -231,7 +229,6 @@ def _score_lines(round_: RoundPay) -> Iterator[str]:
 
 
 def _leave_one_out_lines(round_: RoundPay) -> Iterator[str]:
-    """Yield the lines that explain a payment for training from the update's leave-one-out scores."""
     if round_.marks:
         yield "What the model would lose without its update: " + _scores_with_scorers(round_.marks) + "."
         yield f"The {_middle(round_.marks, 'lower')} score counts: {points(round_.mark)} points."

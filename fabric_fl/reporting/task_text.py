@@ -121,7 +121,6 @@ def _end(task: dict[str, Any], is_analysis: bool) -> str:
 
 
 def _stop_rule_phrase(stop: dict[str, Any]) -> str:
-    """Return a task's early stopping rule in words, such as "when loss has not improved for 3 models"."""
     parts = []
     if stop["target"] is not None:
         parts.append(f"when {stop['metric']} reaches {stop['target'] / 1e6:g}")

@@ -125,7 +125,6 @@ def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, 
 
 
 def _copy_user_model(model: Any) -> Any:
-    """Return an independent copy of the user's model, so that organisations do not train the same object."""
     from fabric_fl.learning.own_code.models import copy_of
 
     return copy_of(model)

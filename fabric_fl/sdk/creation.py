@@ -115,7 +115,6 @@ class Creator:
         return is_own and model["initial"] != existing.model.initial and is_same_task(same, existing)
 
     def _active_trainers(self) -> tuple[str, ...]:
-        """Return the MSP IDs of the organisations that can train."""
         members = self._ledger.participants()
         able = [member.msp_id for member in members if member.status == ACTIVE and "trainer" in member.roles]
         if not able:

@@ -44,7 +44,6 @@ def declare(
 
 
 def _positive_decimal_text(name: str, value: object) -> str:
-    """Return epsilon or delta as decimal text without an exponent; raise OptionError unless it is above 0."""
     if isinstance(value, bool) or not isinstance(value, Real) or not 0 < float(value) < np.inf:
         raise OptionError(f"{name} is {value!r}", remedy="Give a number above 0, such as epsilon=3 or delta=1e-5.")
     return np.format_float_positional(float(value), trim="-")

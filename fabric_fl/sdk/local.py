@@ -265,7 +265,6 @@ class LocalNetwork(Mapping[str, Participant]):
                 raise
 
     def _keyed_by_organisation(self, data: Any, what: str) -> dict[str, Any]:
-        """Return a dict or `ClientData` as a dict by registered organisation name; raise DataError for other types."""
         if is_client_data(data):
             data = {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
         if not isinstance(data, Mapping):
@@ -288,7 +287,6 @@ class LocalNetwork(Mapping[str, Participant]):
         return named
 
     def _registered_name(self, given: str) -> str:
-        """Return an organisation's registered name, given its name or MSP ID; raise UnknownNameError otherwise."""
         for name, me in self._members.items():
             if given == me.msp_id or folded(str(given)) == folded(name):
                 return name
@@ -319,7 +317,6 @@ class _Notices:
 
 
 def _raise_first_error(ended: Mapping[str, Future[Any]]) -> None:
-    """Raise the first exception among the organisations' finished futures, with a note that names the organisation."""
     for name, future in ended.items():
         if (error := future.exception()) is not None:
             error.add_note(f"This happened at {name}. The other organisations were stopped.")
@@ -327,7 +324,6 @@ def _raise_first_error(ended: Mapping[str, Future[Any]]) -> None:
 
 
 def _require_distinct_names(names: Sequence[str]) -> None:
-    """Raise NetworkError unless the organisations' names are a non-empty list of distinct, non-blank strings."""
     remedy = 'Give a list of different names, such as ["North", "South", "East"].'
     if isinstance(names, str) or not isinstance(names, Sequence) or not names:
         raise NetworkError(f"the names of the organisations are {names!r}", remedy=remedy)

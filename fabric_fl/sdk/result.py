@@ -151,7 +151,6 @@ class History(PrintableTable, list[dict[str, Any]]):
         return plot_history(self._task, self, metric)
 
     def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
-        """Return the headings and rows of the printed table, with one row per committed round."""
         last = ("trainers", "digest")
         rows = [_history_cells(row) for row in self]
         headings = [*dict.fromkeys(("model", "round", *(name for row in rows for name in row if name not in last)))]

@@ -152,7 +152,6 @@ class CountsTrainer:
         """Do nothing, because this trainer holds no resources."""
 
     def _require_table(self, task: TrainingTask) -> OwnTable:
-        """Return the organisation's table, or raise `DataError` if the trainer was not given one."""
         if self._table is None:
             if DataSpec.from_text(task.data or "").policy is not None:
                 raise needs_log_error()

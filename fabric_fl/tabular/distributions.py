@@ -118,5 +118,4 @@ def _upper_gamma(a: float, x: float) -> float:
 
 
 def _away_from_zero(value: float) -> float:
-    """Replace a value that is almost 0 by a tiny positive one, so that it is safe to divide by it."""
     return value if abs(value) > _TINY else _TINY

@@ -53,7 +53,6 @@ class FirstSchemas:
             logger.warning("a task with other columns may hold out other records: %s: %s", self._file, error.strerror)
 
     def _load_schema_texts(self) -> list[str]:
-        """Return the saved schemas as text; an empty list if the file is missing or unreadable."""
         try:
             return list(map(str, json.loads(self._file.read_text(encoding="utf-8"))))
         except FileNotFoundError:

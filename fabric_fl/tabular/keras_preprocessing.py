@@ -47,7 +47,6 @@ def with_named_inputs(model: Any, terms: DataSpec, loss: str) -> Any:
 
 
 def _apply_model(model: Any, inputs: Any) -> Any:
-    """Apply a model to inputs. A Sequential model is copied layer by layer, so that Keras 3 can load the result."""
     if type(model) is not tensorflow().keras.Sequential:
         return model(inputs)
     for layer in model.layers:

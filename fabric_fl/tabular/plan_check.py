@@ -59,7 +59,6 @@ def require_planned_model(task: Task) -> None:
 
 
 def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
-    """Raise `PlanError` with the listed differences, if a task differs from its approved plan."""
     if changed := "; ".join(changes):
         raise PlanError(f"{name_of(task)} is not what was planned: {changed}")
 

@@ -101,7 +101,6 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
 
 
 def _require_known_argument(name: str) -> None:
-    """Reject an unknown keyword of `create_task`, and suggest the field that was probably meant."""
     known = (*FIELDS, *ARGUMENTS, *LEDGER_NAMES.values())
     if (setting := _NAMES_IN_OTHER_LIBRARIES.get(name, name)) in _PARENT_FIELD:
         raise _argument_error(f'{name} belongs in {_PARENT_FIELD[setting]}={{"{setting}": …}}')
@@ -199,7 +198,6 @@ def _to_json_value(name: str, value: Any) -> Any:
 
 
 def _incomplete_model_error(sentence: str) -> TaskFileError:
-    """Return the error for a model without its loss or input shape, with a hint to train with one's own code."""
     return TaskFileError(f"{_CALL}: {sentence}", remedy=f"{_REMEDY}\n{OWN_CODE_HINT}")
 
 

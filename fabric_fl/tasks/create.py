@@ -56,7 +56,6 @@ def create_task(
 
 
 def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[str]:
-    """Yield a warning for each data set that trained a task's initial model and whose use has since been revoked."""
     remedy = f" All its models will carry this warning. To end it: `{command_line('task', 'cancel', task)}`."
     for data in revoked_data(ledger, task, 0):
         yield f"{task} starts from an earlier model. " + data.sentence + remedy

@@ -131,7 +131,6 @@ def _user_state_dir(msp_id: str) -> Path:
 
 
 def _keyed_and_plain_digests(data: Path, key: bytes) -> tuple[str, str]:
-    """Return the HMAC-SHA256 and the plain SHA-256 of a file, or of a folder's concatenated files."""
     keyed, plain = hmac.new(key, digestmod="sha256"), hashlib.sha256()
     try:
         for file in sorted(data.iterdir()) if data.is_dir() else [data]:

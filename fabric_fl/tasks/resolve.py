@@ -106,7 +106,6 @@ def is_same_task(spec: Mapping[str, Any], existing: Task) -> bool:
 
 
 def _as_task_record(spec: Mapping[str, Any], existing: Task) -> dict[str, Any] | None:
-    """Return a task specification as the JSON record that the ledger would store; None if it is invalid."""
     try:
         return specification("task", canonical.encode(dict(with_newest_versions(spec, existing))).decode()).to_json()
     except FLError:
@@ -135,7 +134,6 @@ def _with_original_defaults(spec: dict[str, Any], existing: Task, defaults: froz
 def _linked_data_with_msp_ids(
     spec: Mapping[str, Any], participants: Sequence[Participant], members: Sequence[str]
 ) -> str:
-    """Return the `data` field of a linked analysis, with its parties' names replaced by MSP IDs."""
     terms = DataSpec.from_text(spec["data"])
     assert terms.crossing is not None
     ids = {part.owner: msp_id_of(part.owner, participants, members=members) for part in terms.crossing.parts}

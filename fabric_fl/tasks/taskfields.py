@@ -217,7 +217,6 @@ _SERVER_STEP_DEFAULTS = {
 
 
 def _default_training_settings(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the defaults for a task's local training settings, adapted to the settings that the user has `given`."""
     usual: dict[str, Any] = FIELDS["training"].default
     adaptive = given.get("optimizer", "sgd") != "sgd"  # These optimizers need a smaller learning rate.
     implied = ({"mu": "0.01"} if given.get("algorithm") == FEDPROX else {}) | (
@@ -238,7 +237,6 @@ def _default_aggregation_settings(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _default_stop_rule_settings(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the defaults of an early-stopping rule: the metric `loss`, and the direction that suits the metric."""
     metric = given.get("metric", "loss")
     return {"metric": metric, "direction": "min" if metric in (*ERROR_METRICS, "step") else "max"}
 
@@ -281,7 +279,6 @@ def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _with_privacy_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a task's fields with omitted ones set to the defaults for differentially private training (DP-SGD)."""
     defaults = {name: deepcopy(field.private) for name, field in FIELDS.items() if field.private is not None}
     parts = {
         name: default | given[name]
@@ -323,5 +320,4 @@ def _default_min_updates(spec: Mapping[str, Any]) -> int:
 
 
 def _nested_setting(spec: Mapping[str, Any], part: str, name: str) -> Any:
-    """Return `spec[part][name]`; None if it is missing, or if `spec[part]` is not a dict."""
     return spec[part].get(name) if isinstance(spec.get(part), dict) else None

@@ -371,7 +371,6 @@ def _errors_at(place: Field) -> Iterator[None]:
 
 
 def _require_q_network(place: Field, model: Mapping[str, Any], policy: Policy) -> None:
-    """Reject a model that is not a Q-network with one output for each action of the policy."""
     kind, loss = model["kind"], model["loss"]
     if (kind, loss) != ("numpy-mlp", "mean_squared_error"):
         raise place.error(
@@ -505,12 +504,10 @@ def _with_plan(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
 
 
 def _referenced_path(file: Field, task_file: Path) -> Path:
-    """Return the path that a field of a task file names, taken relative to the task file's folder."""
     return task_file.parent / file.string(r".+", "the path of a file")
 
 
 def _read_referenced_bytes(file: Field, task_file: Path) -> bytes:
-    """Read the file that a field of a task file names."""
     path = _referenced_path(file, task_file)
     try:
         return path.read_bytes()
@@ -519,7 +516,6 @@ def _read_referenced_bytes(file: Field, task_file: Path) -> bytes:
 
 
 def _read_referenced_text(file: Field, task_file: Path) -> str:
-    """Read the file that a field of a task file names, as UTF-8 text without surrounding white space."""
     try:
         return _read_referenced_bytes(file, task_file).decode("utf-8").strip()
     except UnicodeDecodeError as error:

@@ -207,7 +207,6 @@ def benefit_id(name: str) -> str:
 
 
 def _plans_curves(data: str | None) -> bool:
-    """Return whether a task's `data` field, as JSON text, has a plan that asks for survival curves."""
     try:
         return isinstance(json.loads(data or "{}")["plan"]["curves"], dict)
     except (ValueError, LookupError, TypeError, RecursionError):  # another member wrote this text

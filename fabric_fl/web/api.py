@@ -164,7 +164,6 @@ async def _handle_sdk_error(_: Request, error: Exception) -> JSONResponse:
 
 
 async def _handle_validation_error(_: Request, error: Exception) -> JSONResponse:
-    """Answer an API request with invalid parameters with status 422 and a JSON error that lists them."""
     assert isinstance(error, RequestValidationError)
     message = "; ".join(f"{'.'.join(map(str, mistake['loc']))}: {mistake['msg']}" for mistake in error.errors())
     return _error_json_response(

@@ -157,7 +157,6 @@ def _without_trial_p_values(table: Table, plan: Plan) -> Table:
 
 
 def _latest_report(ledger: FLLedger, task: Task, models: Callable[[Task], CommittedModels]) -> Report | None:
-    """Return an analysis's results, computed from its latest committed model; None if it has none yet."""
     newest = ledger.latest_model(task.id).j
     shows = part_of(task.model.kind, "results", task.model.architecture)
     if not newest:
@@ -249,7 +248,6 @@ class _AnalysisLookup:
 
 
 def _schema_columns_as_json(task: Task) -> list[Any]:
-    """Return the column definitions of a task's schema as JSON, to compare the schemas of two tasks."""
     schema = DataSpec.from_text(task.data or "").schema
     return [column.to_json() for column in schema.columns]
 

@@ -162,7 +162,6 @@ class _TLSReloadingServer(uvicorn.Server):
         return await super().on_tick(counter)
 
     def _reload_certificate_if_changed(self) -> None:
-        """Load the TLS certificate and key again if their files changed; on failure, warn and keep the old ones."""
         tls, certificate, key = self._listening.tls, self._listening.certificate, self._listening.key
         if tls is None or certificate is None or key is None or (stamps := self._read_stamps()) == self._stamps:
             return
@@ -183,7 +182,6 @@ class _TLSReloadingServer(uvicorn.Server):
 
 
 def _normalise_public_host(host: str) -> str:
-    """Check the value of `--public-host`, and return it in lower case and without the default port 443."""
     if host and not _PUBLIC_HOST.fullmatch(host):
         message = f"--public-host {host!r} is not a host name"
         raise ListeningError(message, remedy="Write it as fl.hospital.example, or fl.hospital.example:8443.")
@@ -191,7 +189,6 @@ def _normalise_public_host(host: str) -> str:
 
 
 def _is_loopback(host: str) -> bool:
-    """Return whether a host is `localhost` or a loopback IP address."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
@@ -199,7 +196,6 @@ def _is_loopback(host: str) -> bool:
 
 
 def _host_for_url(host: str) -> str:
-    """Return a host as it is written in a URL: an IPv6 address in brackets, and a name in lower case."""
     return f"[{host}]" if ":" in host else host.lower()
 
 

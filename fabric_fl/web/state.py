@@ -137,7 +137,6 @@ class Service:
         return msps
 
     def _run_health_checks(self) -> None:
-        """Run the network's health checks every 30 seconds until `close`, and notify open pages if findings change."""
         health = self._health
         while health is not None and not self._closed.is_set():
             try:
@@ -182,7 +181,6 @@ class ChangeNotifier:
                 self._late.start()
 
     def _publish_change(self) -> None:
-        """Increment the change counter, cancel any delayed notification, and wake the waiting coroutines."""
         if self._late is not None:
             self._late.cancel()
             self._late = None

@@ -164,7 +164,6 @@ def _move_reasons_to_footnotes(rows: Sequence[tuple[Sequence[str], str]]) -> tup
 
 
 def _estimate_with_interval(record: Mapping[str, Any], value: str, low: str, high: str) -> str:
-    """Format an estimate and its confidence interval as "1.2 (0.9 to 1.6)"; "" if there is no estimate."""
     if record[value] is None:
         return ""
     numbers = [record[name] for name in (value, low, high)]

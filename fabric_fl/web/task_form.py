@@ -234,7 +234,6 @@ def to_zip(draft: TaskDraft) -> bytes:
 
 
 def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a copy of a nested dict without the entries whose value is None."""
     return {
         name: _without_none(value) if isinstance(value, Mapping) else value
         for name, value in fields.items()
@@ -263,20 +262,17 @@ def _model_from_form(values: Mapping[str, str]) -> ModelDescription:
 
 
 def _integer_field(values: Mapping[str, str], name: str) -> int:
-    """Return a form field as a whole number; -1 if it is missing or is not one."""
     number = _parse_whole_number(values.get(name, ""))
     return number if isinstance(number, int) else -1
 
 
 def _check_model_size(*weights: int) -> None:
-    """Reject a model whose layers, given by their numbers of weights, need more than 64 MiB as float32."""
     if sum(weights) * 4 > _LARGEST_BLOB:
         message = "that model is too large for a form"
         raise FabricFLError(message, code="FL-TASK-FORM", remedy="Write a task file: `fabric-fl docs tasks` shows one.")
 
 
 def _nested_settings_from_form(part: type[Value], names: Iterable[str], values: Mapping[str, str]) -> dict[str, Any]:
-    """Parse the named form fields as the settings of a nested task field, such as `training` or `aggregation`."""
     decimals = fields_of(part, Decimal)
     return {
         name: (_normalise_decimal if name in decimals else _parse_whole_number)(values.get(name, "")) for name in names
@@ -284,7 +280,6 @@ def _nested_settings_from_form(part: type[Value], names: Iterable[str], values: 
 
 
 def _parse_whole_number(text: str) -> int | str:
-    """Parse a whole number, allowing spaces or apostrophes between thousands; return any other text stripped."""
     digits = "".join(text.split()).replace("\N{RIGHT SINGLE QUOTATION MARK}", "").replace("'", "")
     return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 19 else text.strip()
 

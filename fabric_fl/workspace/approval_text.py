@@ -336,7 +336,6 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
 
 
 def _sentences_on_linked_data_sent(preview: DisclosurePreview | None) -> Iterator[str]:
-    """Yield sentences for an approver about what a party of a linked analysis sends."""
     if preview is not None:
         columns = listed([column.name for column in preview.schema.columns])
         yield f"The values of every record in {columns}, encrypted."

@@ -439,7 +439,6 @@ class Approvals:
             self._make_approvals_optional(by, f"confirmed {proposer.name}'s proposal: approvals are optional")
 
     def _make_approvals_optional(self, by: Actor, did: str) -> None:
-        """Turn off the organisation's need for approvals, delete the proposal to do so, and notify the approvers."""
         set_approval_required(self._workspace.profile, required=False)
         self._optional_proposal_file.unlink(missing_ok=True)
         self._users.notify(by, did)
@@ -470,7 +469,6 @@ class Approvals:
         return newest is not None and newest.asked.digest == request.digest
 
     def _store_and_log_decision(self, decision: Decision) -> Decision:
-        """Write an approver's decision to the task's next numbered JSON file, add it to the user log, and return it."""
         task = decision.asked.task
         with open_private(self._workspace.approvals / ".lock") as lock:
             portability.lock(lock, wait=True)
@@ -479,7 +477,6 @@ class Approvals:
         return decision
 
     def _task_folder(self, task: str) -> Path:
-        """Return the folder with a task's approval request and decisions; reject an invalid task ID."""
         if not _TASK.fullmatch(task):
             raise ApprovalError(f"{task!r} is not a question", remedy="`fabric-fl task list` shows the tasks.")
         return self._workspace.approvals / task
@@ -517,7 +514,6 @@ def _utc_now_text() -> str:
 
 
 def _checked_reason(why: str) -> str:
-    """Return an approver's reason with single spaces and at most 500 characters; reject an empty one."""
     why = " ".join(why.split())[:_MAX_REASON_LENGTH]
     if not why:
         raise ApprovalError("a reason is missing", remedy="Give a reason. Only your organisation can read it.")
@@ -525,13 +521,11 @@ def _checked_reason(why: str) -> str:
 
 
 def _write_private_json(file: Path, fields: dict[str, Any]) -> None:
-    """Write a dict to a JSON file atomically and durably, readable only by its owner; create the folder if needed."""
     file.parent.mkdir(mode=0o700, exist_ok=True)
     write_atomically(file, json.dumps(fields, indent=1, ensure_ascii=False) + "\n", mode=PRIVATE, durable=True)
 
 
 def _read_json_object(file: Path) -> dict[str, Any]:
-    """Return the JSON object in a file as a dict; raise `ApprovalError` if the file cannot be read or parsed."""
     try:
         return dict(json.loads(file.read_text(encoding="utf-8")))
     except (OSError, ValueError) as error:
@@ -539,7 +533,6 @@ def _read_json_object(file: Path) -> dict[str, Any]:
 
 
 def _approval_request_from_json(fields: dict[str, Any]) -> ApprovalRequest:
-    """Rebuild an `ApprovalRequest` from its stored JSON object."""
     declares = fields.get("declares")
     if declares is not None:
         declares = PendingDeclaration(**declares | {"reading": reading_of(declares["reading"])})

@@ -218,7 +218,6 @@ class JobStore:
         write_atomically(self._job_file(desired.task), text, mode=PRIVATE, durable=True)
 
     def _job_file(self, task: str) -> Path:
-        """Return the path of the JSON file that describes a task's job; reject an invalid task ID."""
         if not _TASK.fullmatch(task):
             raise JobError(f"{task!r} is not a task")
         return self._workspace.jobs / f"{task}.json"

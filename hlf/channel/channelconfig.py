@@ -183,7 +183,6 @@ def msp_configs(config: configtx_pb2.Config) -> Iterator[tuple[tuple[str, str], 
 
 
 def _parse_config_value(group: configtx_pb2.ConfigGroup, key: str, message_type: type[Message]) -> Any:
-    """Parse a named value of a channel configuration group as a protobuf message, which is empty if it is absent."""
     return unmarshal(message_type, group.values[key].value if key in group.values else b"")
 
 
@@ -232,7 +231,6 @@ def _read_policies(group: configtx_pb2.ConfigGroup, path: str, into: dict[str, P
 
 
 def _read_consenters(orderer: configtx_pb2.ConfigGroup) -> dict[int, bytes]:
-    """Return the serialised identity of each SmartBFT orderer in a channel's configuration, by consenter ID."""
     consenters = _parse_config_value(orderer, "Orderers", configuration_pb2.Orderers).consenter_mapping
     return {
         principal.id: identities_pb2.SerializedIdentity(
@@ -243,7 +241,6 @@ def _read_consenters(orderer: configtx_pb2.ConfigGroup) -> dict[int, bytes]:
 
 
 def _read_orderer_batch_settings(orderer: configtx_pb2.ConfigGroup) -> BatchSettings:
-    """Return the orderer's limits on a block's size and waiting time, from the channel's `Orderer` config group."""
     size = _parse_config_value(orderer, "BatchSize", orderer_pb2.BatchSize)
     timeout = _parse_config_value(orderer, "BatchTimeout", orderer_pb2.BatchTimeout).timeout
     return BatchSettings(
@@ -255,7 +252,6 @@ def _read_orderer_batch_settings(orderer: configtx_pb2.ConfigGroup) -> BatchSett
 
 
 def _parse_duration(duration: str) -> float:
-    """Convert a Go duration such as ``2s``, ``1m30s`` or ``250ms`` to seconds."""
     parts = list(_duration_parts(duration))
     if not parts:
         raise InvalidChannelConfig(f"{duration!r} is not a duration")

@@ -75,5 +75,4 @@ def _without_version(element: Any) -> Any:
 
 
 def _element_names(group: configtx_pb2.ConfigGroup) -> tuple[frozenset[str], ...]:
-    """Return the names of a channel configuration group's values, policies and subgroups, as three sets."""
     return frozenset(group.values), frozenset(group.policies), frozenset(group.groups)

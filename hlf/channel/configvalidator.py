@@ -120,7 +120,6 @@ def apply_update(
 
 
 def _config_update_signatures(signed: configtx_pb2.ConfigUpdateEnvelope) -> Iterator[SignedData]:
-    """Yield the signed bytes, signer and signature for each signature on a channel configuration update."""
     for signature in signed.signatures:
         creator = unmarshal(common_pb2.SignatureHeader, signature.signature_header).creator
         yield SignedData(signature.signature_header + signed.config_update, creator, signature.signature)
@@ -164,7 +163,6 @@ def _authorise_and_merge_update(
 
 
 def _flatten(group: configtx_pb2.ConfigGroup, path: tuple[str, ...]) -> Iterator[tuple[_Key, _Element]]:
-    """Yield (key, element) for a channel configuration group and all groups, values and policies below it."""
     yield _Key(_GROUP, path), group
     for name, child in group.groups.items():
         yield from _flatten(child, (*path, name))

@@ -201,7 +201,6 @@ def _tbs_certificate_bytes(identity: Identity) -> bytes:
 
 
 def _is_in_organizational_unit(identity: Identity, unit: msp_principal_pb2.OrganizationUnit, msps: MSPManager) -> bool:
-    """Return whether an identity has the MSP, organisational unit (OU) and issuing CAs that a policy requires."""
     if identity.msp_id != unit.msp_identifier:
         return False
     msp = msps[identity.msp_id]
@@ -213,7 +212,6 @@ def _is_in_organizational_unit(identity: Identity, unit: msp_principal_pb2.Organ
 
 
 def _check_rule(rule: policies_pb2.SignaturePolicy, principals: int) -> None:
-    """Raise `InvalidPolicy` if a signature policy has an empty rule or refers to a principal that it lacks."""
     kind = rule.WhichOneof("Type")
     if kind == "signed_by":
         if not 0 <= rule.signed_by < principals:

@@ -145,7 +145,6 @@ class TxValidator:
         signature_header: common_pb2.SignatureHeader,
         envelope: common_pb2.Envelope,
     ) -> None:
-        """Mark a transaction as invalid, by raising `_Invalid`, unless a member of this channel validly signed it."""
         try:
             # Fabric also reports an unknown channel as a bad creator signature, because it knows no members there.
             if channel_header.channel_id == self._config.channel_id:
@@ -270,7 +269,6 @@ def _unsupported_reason(
 def _parse_and_check_headers(
     payload: common_pb2.Payload,
 ) -> tuple[common_pb2.ChannelHeader, common_pb2.SignatureHeader]:
-    """Return a transaction's channel header and signature header, or raise `_Invalid` if either is malformed."""
     bad = transaction_pb2.BAD_COMMON_HEADER
     channel_header = _parse_or_invalidate(common_pb2.ChannelHeader, payload.header.channel_header, bad)
     signature_header = _parse_or_invalidate(common_pb2.SignatureHeader, payload.header.signature_header, bad)
@@ -350,7 +348,6 @@ def signed_endorsements(action: transaction_pb2.ChaincodeEndorsedAction) -> Iter
 
 
 def _parse_or_invalidate(message_type: type[_Message], data: bytes, code: int) -> _Message:
-    """Parse a protobuf message, or raise `_Invalid` with this transaction validation code if it is malformed."""
     try:
         return unmarshal(message_type, data)
     except MalformedMessage:

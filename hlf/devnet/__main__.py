@@ -46,7 +46,6 @@ def _is_relevant_record(record: logging.LogRecord) -> bool:
 
 
 async def _run_devnet_until_signal(config: DevnetConfig, ready_file: Path | None) -> None:
-    """Start the development network, announce that it is ready, and run it until SIGTERM or SIGINT arrives."""
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -150,7 +149,6 @@ def _config_from_options(options: argparse.Namespace) -> DevnetConfig:
 
 
 def _parse_chaincode_options(texts: list[str]) -> tuple[ChaincodeConfig, ...]:
-    """Parse `--chaincode NAME@ORG=ADDRESS` options into one configuration per chaincode."""
     servers: dict[str, dict[str, ChaincodeServer]] = {}
     for text in texts:
         name, _, rest = text.partition("@")

@@ -177,7 +177,6 @@ class ChaincodeStream:
         await self._call.write(Message(type=Message.READY, payload=parameters.SerializeToString()))
 
     async def _write_queued_messages(self) -> None:
-        """Send each queued message to the chaincode process over the gRPC stream, until the stream ends."""
         with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):  # the reader sees the stream's end too
             while True:
                 await self._call.write(await self._outgoing.get())
@@ -343,7 +342,6 @@ class ChaincodeSupport:
             raise ChaincodeError(f"could not launch chaincode {server.package_id or name}: {error}") from error
 
     async def _open_connection(self, name: str, server: ChaincodeServer) -> ChaincodeStream | InProcessChaincode:
-        """Connect to a chaincode's process, or create the chaincode inside devnet if it is configured that way."""
         if server.inside is not None:
             return InProcessChaincode(self._inside(server.inside), self._invoke_from_chaincode)
         stream = ChaincodeStream(server.package_id or name, server, self._invoke_from_chaincode)
@@ -353,7 +351,6 @@ class ChaincodeSupport:
     async def _invoke_from_chaincode(
         self, caller: TransactionContext, channel_id: str, name: str, chaincode_input: chaincode_pb2.ChaincodeInput
     ) -> Message:
-        """Run a chaincode that another chaincode calls, within the caller's transaction and channel."""
         if channel_id != caller.channel_id:
             raise ChaincodeError(f"failed to find ledger for channel: {channel_id}")
         params = TransactionParams(channel_id, caller.tx_id, caller.signed_proposal, caller.simulator)

@@ -37,7 +37,6 @@ def write_client_files(
 
 
 def _member_for_profile(member: Addresses) -> Member:
-    """Describe a devnet organisation, with its peer and CA, for a connection profile."""
     organization = member.organization
     return Member(
         organization.name,

@@ -112,7 +112,6 @@ class Committer:
             raise LedgerClosed("the ledger is closed")
 
     async def _commit_in_thread_and_notify(self, block: common_pb2.Block) -> CommittedBlock:
-        """Validate and commit a block in the committer's thread, then wake the callers that wait for it."""
         self._raise_if_closed()
         committed = await asyncio.get_running_loop().run_in_executor(
             self._thread, self._validate_and_commit_block, block
@@ -121,14 +120,12 @@ class Committer:
         return committed
 
     def _validate_and_commit_block(self, block: common_pb2.Block) -> CommittedBlock:
-        """Validate a block's transactions, write the block to the ledger, and return it with their statuses."""
         codes = self._validator.validate(block)
         if self.before_commit is not None:
             self.before_commit()
         return self._ledger.commit(block, codes)
 
     def _notify_waiters(self, committed: CommittedBlock) -> None:
-        """Advance the ledger height, and wake the callers that wait for this block or one of its transactions."""
         self._height = committed.number + 1
         for status in committed.statuses:
             for tx_waiter in self._tx_waiters.get(status.tx_id, ()):

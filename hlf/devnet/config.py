@@ -248,7 +248,6 @@ def _parse_ports_and_strings(fields: Mapping[str, Field]) -> dict[str, Any]:
 
 
 def _optional_field(fields: Mapping[str, Field], name: str) -> Field | None:
-    """Return the named field of a configuration object, or None if it is absent or null."""
     return fields[name] if name in fields and not fields[name].is_null else None
 
 
@@ -272,7 +271,6 @@ def _parse_chaincode_config(field: Field) -> ChaincodeConfig:
 
 
 def _parse_chaincode_server(msp_id: str, field: Field, package_id: str | None) -> ChaincodeServer:
-    """Parse an organisation's chaincode address, given as `host:port` or as an object with TLS settings."""
     if not field.is_mapping:
         return resolve_server(ChaincodeServer(field.string("(?s).*", "'host:port' or an object"), package_id))
     words = {

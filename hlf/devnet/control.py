@@ -65,7 +65,6 @@ class ControlServer:
             self._server.close()
 
     async def _handle_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Read one fault injection request from a client, reply with one line of JSON, and close the connection."""
         try:
             line = await asyncio.wait_for(reader.readline(), _TIMEOUT)
             writer.write(json.dumps(self._inject_requested_fault(line)).encode() + b"\n")

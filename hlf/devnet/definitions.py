@@ -54,14 +54,12 @@ class Definitions:
             return defined_names(snapshot)
 
     def _latest_committed_definition(self, name: str) -> ChaincodeDefinition | None:
-        """Return a chaincode's current definition from the ledger, or None if it has none."""
         with self._ledger.snapshot() as snapshot:
             get_state = state_reader(snapshot)
             sequence = read_sequence(get_state, name)
             return self._read_cached_definition(get_state, name, sequence) if sequence else None
 
     def _read_cached_definition(self, get_state: GetState, name: str, sequence: int) -> ChaincodeDefinition | None:
-        """Return a chaincode's definition with this sequence number from the cache, or else read and cache it."""
         definition = self._known.get((name, sequence))
         if definition is None:
             definition = read_definition(get_state, name)

@@ -162,7 +162,6 @@ class DeliverHandler:
         raise _Refused(common_pb2.NOT_FOUND, "no such block to start at")
 
     def _stop_block_number(self, seek: ab_pb2.SeekInfo, start: int) -> int:
-        """Convert a seek request's stop position to the number of the last block to deliver."""
         kind = seek.stop.WhichOneof("Type")
         if kind == "specified":
             number: int = seek.stop.specified.number
@@ -172,7 +171,6 @@ class DeliverHandler:
         return self._channel.height(self._msp_id) - 1 if kind == "newest" else 0
 
     def _check_client_identity(self, creator: bytes) -> None:
-        """Refuse to deliver blocks if the client's certificate is invalid, revoked or expired."""
         try:
             identity = self._channel.config.msps.deserialize(creator)
         except InvalidIdentity as error:
@@ -191,7 +189,6 @@ class DeliverService(events_pb2_grpc.DeliverServicer):  # type: ignore[misc]
 
     def __init__(self, channel: Channel, msp_id: str, check: Callable[[str, SignedData], None]) -> None:
         def status(code: int) -> events_pb2.DeliverResponse:
-            """Wrap a status code in a response message of the Deliver service."""
             return events_pb2.DeliverResponse(status=code)
 
         self._blocks = DeliverHandler(
@@ -244,7 +241,6 @@ def orderer_deliver(channel: Channel, msp_id: str, check: Callable[[SignedData],
 
 
 def _check_timestamp(request: UnpackedEnvelope) -> None:
-    """Refuse a request for blocks whose timestamp is missing or more than 15 minutes from the current time."""
     header = request.channel_header
     if not header.HasField("timestamp"):
         raise _Refused(common_pb2.BAD_REQUEST, "channel header in envelope must contain timestamp")
@@ -261,7 +257,6 @@ def _refuse_expired_certificate(identity: Identity) -> None:
 
 
 def _is_config_block(block: common_pb2.Block) -> bool:
-    """Return whether a block holds a channel configuration. A malformed or empty block gives False."""
     try:
         return bool(unpack_envelope(block.data.data[0]).channel_header.type == common_pb2.CONFIG)
     except (MalformedMessage, IndexError):

@@ -164,7 +164,6 @@ class Endorsement:
             self._cancel_pending_requests()
 
     async def _collect_until_policies_met(self, namespaces: tuple[str, ...]) -> None:
-        """Ask further endorsers, replacing those that fail, until the chaincodes' endorsement policies are met."""
         layout = self._minimal_endorser_set(namespaces)
         if not layout:
             raise _no_combination_error()
@@ -218,7 +217,6 @@ class Endorsement:
         return tuple(sorted(chosen, key=lambda each: each != self._local))
 
     def _start_endorsement_request(self, msp_id: str) -> None:
-        """Start an asyncio task that asks one organisation to endorse the proposal, unless it was asked already."""
         if msp_id not in self._calls:
             self._calls[msp_id] = asyncio.create_task(self._endorse(msp_id))
 
@@ -235,19 +233,16 @@ class Endorsement:
         return response
 
     def _record_endorser_failure(self, msp_id: str, message: str) -> None:
-        """Record that an organisation failed to endorse, so that it is not chosen again and the client sees why."""
         self._failed.add(msp_id)
         self._errors.append(error_detail(self._endorsers[msp_id].address, msp_id, message))
 
     def _cancel_pending_requests(self) -> None:
-        """Cancel the endorsement requests that are still running, and discard the record of all requests."""
         for call in self._calls.values():
             if not call.cancel() and not call.cancelled():
                 call.exception()  # retrieve the exception, so that asyncio does not log it
         self._calls.clear()  # a failed call refers to this object, and so would keep the proposal alive
 
     def _insufficient_endorsements_error(self) -> RpcError:
-        """Return the gRPC ABORTED error for too few endorsements, with the failure of each peer as a detail."""
         return RpcError(
             grpc.StatusCode.ABORTED,
             "failed to collect enough transaction endorsements, see attached details for more info",
@@ -256,7 +251,6 @@ class Endorsement:
 
 
 def _no_combination_error() -> RpcError:
-    """Return the gRPC error for an endorsement policy that no combination of available peers can satisfy."""
     return RpcError(
         grpc.StatusCode.FAILED_PRECONDITION,
         "no combination of peers can be derived which satisfy the endorsement policy: "

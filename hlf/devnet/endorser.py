@@ -177,7 +177,6 @@ class Endorser:
         return proposal_response_pb2.ChaincodeInterest(chaincodes=calls)
 
     def _unpack_or_refuse(self, signed: proposal_pb2.SignedProposal) -> UnpackedProposal:
-        """Parse a signed proposal, refusing it if it is malformed, names no chaincode or has an expired signer."""
         try:
             proposal = unpack_proposal(signed.proposal_bytes)
         except MalformedMessage as error:
@@ -228,7 +227,6 @@ class Endorser:
         return ""
 
     def _check_duplicate_and_access(self, proposal: UnpackedProposal, signed: proposal_pb2.SignedProposal) -> None:
-        """Refuse a proposal whose transaction ID is already on the ledger, or whose creator may not propose."""
         if self._ledger.tx_exists(proposal.tx_id):
             raise ProposalRefused(f"duplicate transaction found [{proposal.tx_id}]. Creator [{proposal.creator.hex()}]")
         if not self._is_system(proposal.chaincode):  # System chaincodes check access themselves.
@@ -322,7 +320,6 @@ class EndorserService(peer_pb2_grpc.EndorserServicer):  # type: ignore[misc]
 
 
 def _creator_certificate_has_expired(creator: bytes) -> bool:
-    """Return whether the certificate in a serialised identity has expired. A malformed identity gives False."""
     try:
         end = Identity.deserialize(creator).certificate.not_valid_after_utc
     except ValueError:
@@ -335,6 +332,5 @@ def _failed_proposal_response(message: str) -> proposal_response_pb2.ProposalRes
 
 
 def _header_type_name(number: int) -> str:
-    """Return the name of a Fabric header type, such as ENDORSER_TRANSACTION, or its number if it is unknown."""
     types = common_pb2.HeaderType
     return types.Name(number) if number in types.values() else str(number)

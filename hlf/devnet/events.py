@@ -43,7 +43,6 @@ def filtered_block(block: common_pb2.Block) -> events_pb2.FilteredBlock:
 
 
 def _parsable_transactions(block: common_pb2.Block) -> Iterator[tuple[UnpackedEnvelope, int]]:
-    """Yield (envelope, validation code) for each transaction in a block, skipping malformed envelopes."""
     flags = block.metadata.metadata[TRANSACTIONS_FILTER]
     for data, code in zip(block.data.data, flags or bytes(len(block.data.data)), strict=True):
         try:
@@ -53,7 +52,6 @@ def _parsable_transactions(block: common_pb2.Block) -> Iterator[tuple[UnpackedEn
 
 
 def _chaincode_event_of(envelope: UnpackedEnvelope) -> chaincode_event_pb2.ChaincodeEvent | None:
-    """Return the chaincode event that a transaction emitted, or None if it has none or is malformed."""
     try:
         action = unpack_transaction(envelope.payload.data).chaincode_action
         event = unmarshal(chaincode_event_pb2.ChaincodeEvent, action.events)

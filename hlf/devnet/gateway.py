@@ -275,7 +275,6 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         return self._channel.height(self._msp_id)
 
     def _endorsers_with_chaincode(self, name: str) -> dict[str, Endorser]:
-        """Return the endorsers whose peers can run the named chaincode, by MSP ID."""
         if name in SYSTEM_CHAINCODES:
             return dict(self._endorsers)
         definition = self._channel.definitions.current(name)
@@ -284,7 +283,6 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         return {msp_id: each for msp_id, each in self._endorsers.items() if self._can_run(msp_id, definition)}
 
     def _is_chaincode_defined(self, name: str) -> bool:
-        """Return whether a name is that of a system chaincode, or of one with a committed definition on the channel."""
         return name in SYSTEM_CHAINCODES or self._channel.definitions.current(name) is not None
 
     def _policy(self, chaincodes: Sequence[str]) -> Callable[[tuple[str, ...]], bool]:
@@ -335,7 +333,6 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
 
 
 def _unpack_and_check_proposal(signed: proposal_pb2.SignedProposal) -> UnpackedProposal:
-    """Parse a signed proposal, raising `ValueError` if it is empty or names no channel or chaincode."""
     if not signed.proposal_bytes:
         raise ValueError("a signed proposal is required")
     proposal = unpack_proposal(signed.proposal_bytes)

@@ -90,7 +90,6 @@ def genesis_block(
 def _application_config_group(
     organizations: Sequence[Organization], anchor_peers: AnchorPeers
 ) -> configtx_pb2.ConfigGroup:
-    """Build the `Application` group of a channel's configuration, with its policies and member organisations."""
     group = configtx_pb2.ConfigGroup(mod_policy=_ADMINS)
     _set_capability(group, "V2_5")
     endorsement = {"Endorsement": "MAJORITY Endorsement", "LifecycleEndorsement": "MAJORITY Endorsement"}
@@ -187,7 +186,6 @@ def _organization_config_group(organization: Organization, rules: Mapping[str, s
 
 
 def _set_config_value(group: configtx_pb2.ConfigGroup, key: str, value: Message) -> None:
-    """Store a protobuf message as a named value of a channel configuration group, which admins may modify."""
     group.values[key].CopyFrom(configtx_pb2.ConfigValue(value=_serialize_deterministically(value), mod_policy=_ADMINS))
 
 

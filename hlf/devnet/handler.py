@@ -175,12 +175,10 @@ class Handler:
         self._send(Message(type=Message.ERROR, payload=text.encode(), txid=request.txid, channel_id=request.channel_id))
 
     def _get_state(self, payload: bytes, context: TransactionContext) -> bytes:
-        """Handle a chaincode's GET_STATE request: return the key's value, or empty bytes if it has none."""
         request = _parse_public_request(chaincode_shim_pb2.GetState, payload)
         return _require_simulator(context).get_state(context.namespace, request.key) or b""
 
     def _get_state_multiple(self, payload: bytes, context: TransactionContext) -> bytes:
-        """Handle a chaincode's GET_STATE_MULTIPLE request: return the values of several keys in one message."""
         request = _parse_public_request(chaincode_shim_pb2.GetStateMultiple, payload)
         values = _require_simulator(context).get_states(context.namespace, list(request.keys))
         result = chaincode_shim_pb2.GetStateMultipleResult(values=[value or b"" for value in values])
@@ -215,7 +213,6 @@ class Handler:
         return b""
 
     def _get_state_by_range(self, payload: bytes, context: TransactionContext) -> bytes:
-        """Handle a chaincode's range query, paginated or not, and return the first batch of results."""
         request = _parse_public_request(chaincode_shim_pb2.GetStateByRange, payload)
         paging = unmarshal(chaincode_shim_pb2.QueryMetadata, request.metadata)
         simulator = _require_simulator(context)
@@ -228,7 +225,6 @@ class Handler:
         return self._register_query_iterator(iterator, context)
 
     def _get_history_for_key(self, payload: bytes, context: TransactionContext) -> bytes:
-        """Handle a chaincode's query for a key's history, and return the first batch of results."""
         request = unmarshal(chaincode_shim_pb2.GetHistoryForKey, payload)
         return self._register_query_iterator(
             _require_simulator(context).get_history_for_key(context.namespace, request.key), context
@@ -250,7 +246,6 @@ class Handler:
         return self._next_batch(identifier, context)
 
     def _next_batch(self, identifier: str, context: TransactionContext) -> bytes:
-        """Return the next batch of an open query's results, serialised, and close the query after its last batch."""
         iterator = context.iterators.get(identifier)
         if iterator is None:
             raise ChaincodeError("query iterator not found")
@@ -264,7 +259,6 @@ class Handler:
         return self._next_batch(unmarshal(chaincode_shim_pb2.QueryStateNext, payload).id, context)
 
     def _query_state_close(self, payload: bytes, context: TransactionContext) -> bytes:
-        """Handle a chaincode's QUERY_STATE_CLOSE request by closing the query's iterator."""
         identifier = unmarshal(chaincode_shim_pb2.QueryStateClose, payload).id
         iterator = context.iterators.pop(identifier, None)
         if iterator is not None:
@@ -280,7 +274,6 @@ def _type_name(kind: int) -> str:
 
 
 def _parse_public_request(message_type: Any, payload: bytes) -> Any:
-    """Parse a chaincode's state request, rejecting it if it names a private data collection."""
     request = unmarshal(message_type, payload)
     if request.collection:
         raise ChaincodeError(NO_PRIVATE_DATA)
@@ -288,7 +281,6 @@ def _parse_public_request(message_type: Any, payload: bytes) -> Any:
 
 
 def _unsupported_request_handler(reason: str) -> Callable[[bytes, TransactionContext], bytes]:
-    """Return a handler for an unsupported chaincode request, which raises `ChaincodeError` with this reason."""
 
     def answer(payload: bytes, context: TransactionContext) -> bytes:
         raise ChaincodeError(reason)

@@ -78,7 +78,6 @@ class Organization:
         tls_ca = CertificateAuthority.create(f"tlsca.{name}", name)
 
         def member(common_name: str, role: str, attributes: Mapping[str, str] | None = None) -> SigningIdentity:
-            """Generate a key, have the organisation's CA certify it for a name and role, and return the identity."""
             key = ec.generate_private_key(ec.SECP256R1())
             standard = {"hf.EnrollmentID": common_name, "hf.Type": role, "hf.Affiliation": ""}
             certificate = ca.issue(

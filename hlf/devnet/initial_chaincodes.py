@@ -80,7 +80,6 @@ def import_factories(configured: Mapping[str, ConfiguredChaincode]) -> dict[str,
 def _definition_from_config(
     chaincode: ChaincodeConfig, endorsement: str, msp_ids: Sequence[str]
 ) -> ChaincodeDefinition:
-    """Build the lifecycle definition of a configured chaincode, with this endorsement policy."""
     return ChaincodeDefinition(
         name=chaincode.name,
         version=chaincode.version,
@@ -158,7 +157,6 @@ def missing_definitions(
 async def _commit_definition_block(
     channel: Channel, definitions: Sequence[ChaincodeDefinition], orderer: Signer, members: Sequence[Organization]
 ) -> None:
-    """Commit chaincode definitions in one block, with endorsements from all members' peers."""
     with channel.ledger.snapshot() as snapshot:
         envelopes = [
             definition_transaction(channel.id, each, members[0].admin, [member.node for member in members], snapshot)

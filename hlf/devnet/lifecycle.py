@@ -119,7 +119,6 @@ class LifecycleSCC:
         return lifecycle_pb2.QueryInstalledChaincodeResult(label=package.label, package_id=package.package_id)
 
     def _query_all_installed(self, _argument: Any, _: TransactionParams) -> Any:
-        """Handle `QueryInstalledChaincodes`: list this peer's installed packages and configured chaincodes."""
         result = lifecycle_pb2.QueryInstalledChaincodesResult()
         for package in self._deployment.store.packages():
             result.installed_chaincodes.add(label=package.label, package_id=package.package_id)
@@ -131,14 +130,12 @@ class LifecycleSCC:
         return result
 
     def _get_package(self, argument: Any, _: TransactionParams) -> Any:
-        """Handle `GetInstalledChaincodePackage`: return the bytes of an installed chaincode package."""
         package = self._require_installed_package(argument.package_id)
         return lifecycle_pb2.GetInstalledChaincodePackageResult(
             chaincode_install_package=self._deployment.store.data(package.package_id)
         )
 
     def _require_installed_package(self, package_id: str) -> ChaincodePackage:
-        """Return the chaincode package with this ID, or raise `_NotFound` if it is not installed on this peer."""
         package = self._deployment.store.get(package_id)
         if package is None:
             raise _NotFound(f"chaincode install package '{package_id}' not found")
@@ -213,7 +210,6 @@ class LifecycleSCC:
         return result
 
     def _check_commit_readiness(self, argument: Any, params: TransactionParams) -> Any:
-        """Handle `CheckCommitReadiness`: report which organisations have approved a chaincode definition."""
         definition = _definition_from_arguments(argument)
         simulator = _require_simulator(params)
         _require_next_sequence(definition, simulator)
@@ -239,7 +235,6 @@ class LifecycleSCC:
         return lifecycle_pb2.CommitChaincodeDefinitionResult()
 
     def _query_definition(self, argument: Any, params: TransactionParams) -> Any:
-        """Handle `QueryChaincodeDefinition`: return a committed definition, and which organisations approved it."""
         simulator = _require_simulator(params)
         definition = read_definition(_public_reader(simulator), argument.name)
         if definition is None:
@@ -251,7 +246,6 @@ class LifecycleSCC:
         return result
 
     def _query_definitions(self, _argument: Any, params: TransactionParams) -> Any:
-        """Handle `QueryChaincodeDefinitions`: return all of the channel's committed chaincode definitions."""
         simulator = _require_simulator(params)
         result = lifecycle_pb2.QueryChaincodeDefinitionsResult()
         for name in self._deployment.definitions.names():
@@ -262,14 +256,12 @@ class LifecycleSCC:
 
 
 def _require_simulator(params: TransactionParams) -> TxSimulator:
-    """Return a lifecycle call's transaction simulator, or refuse the call if it names no channel and so has none."""
     if params.simulator is None:
         raise _Refused("no application config for channel ''")
     return params.simulator
 
 
 def _public_reader(simulator: TxSimulator) -> GetState:
-    """Return a function that reads public `_lifecycle` state through a transaction simulator."""
     return lambda key: simulator.get_state(NAMESPACE, key)
 
 
@@ -320,7 +312,6 @@ def _approval_mismatches(definition: ChaincodeDefinition, msp_id: str, simulator
 
 
 def _definition_fields(definition: ChaincodeDefinition) -> dict[str, Any]:
-    """Return a chaincode definition's fields as keyword arguments for a lifecycle query's result message."""
     return {
         "sequence": definition.sequence,
         "version": definition.version,

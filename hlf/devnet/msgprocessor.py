@@ -72,7 +72,6 @@ class MessageProcessor:
         self._check_signature(envelope, payload)
 
     def _check_channel_and_type(self, channel_header: common_pb2.ChannelHeader) -> None:
-        """Reject a broadcast message that is for another channel, or is a configuration or orderer transaction."""
         if channel_header.channel_id != self._config.channel_id:
             # Fabric 2.5's status. Fabric 3 returns BAD_REQUEST with the same text.
             raise Rejected(common_pb2.NOT_FOUND, "channel does not exist")

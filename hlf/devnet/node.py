@@ -181,7 +181,6 @@ class Devnet:
         )
 
     async def _bind_peer(self, storage: Storage, config: OrganizationConfig) -> _Node:
-        """Load or create an organisation's keys, and bind its peer's gRPC port without serving yet."""
         organization = storage.organization(config.name, config.msp_id, "peer", self.config.client_attributes)
         server, address = await self._bind_grpc_server(
             storage, config.name, config.host, config.peer_port, organization
@@ -312,7 +311,6 @@ class Devnet:
     def _serve_orderer(
         self, server: grpc.aio.Server, channel: Channel, orderer: Organization, signatures: SignatureCache
     ) -> None:
-        """Register the orderer's `Broadcast` and `Deliver` RPCs with its gRPC server."""
         acl = ACL(channel.config, orderer.msp_id, signatures)
         deliver = orderer_deliver(channel, orderer.msp_id, lambda signed: acl.check_policy(_CHANNEL_READERS, signed))
         service = AtomicBroadcastService(channel.orderer, deliver)

@@ -122,7 +122,6 @@ class Orderer:
         self._arrived.set()
 
     async def _order_blocks_forever(self) -> None:
-        """Take each batch of queued transactions in turn, and commit it as a block, until cancelled."""
         try:
             while True:
                 batch = await self._next_batch()

@@ -172,7 +172,6 @@ def _untar(data: bytes) -> dict[str, bytes]:
 
 
 def _json_object(files: dict[str, bytes], name: str) -> dict[str, object]:
-    """Parse the named file of a chaincode package as a JSON object, or raise `InvalidPackage`."""
     if name not in files:
         raise InvalidPackage(f"did not find file '{name}' in package")
     try:

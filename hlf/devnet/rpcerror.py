@@ -41,7 +41,6 @@ def error_detail(address: str, msp_id: str, message: str) -> gateway_pb2.ErrorDe
 
 
 def _serialize_rpc_status(code: int, message: str, details: Sequence[gateway_pb2.ErrorDetail]) -> bytes:
-    """Serialise a `google.rpc.Status` message that carries the per-peer error details."""
     status = Status(code=code, message=message)
     for detail in details:
         status.details.add().Pack(detail)

@@ -86,7 +86,6 @@ def _stream_stream(method: Any, parse: Parse) -> Any:
 
     async def call(requests: AsyncIterator[bytes], context: grpc.aio.ServicerContext) -> AsyncIterator[Any]:
         async def messages() -> AsyncIterator[Any]:
-            """Yield each request of a gRPC stream as a parsed message, and abort the call at a malformed one."""
             async for data in requests:
                 yield await _parse_or_abort(parse, data, context, _STREAM)
 
@@ -114,7 +113,6 @@ def _release(aborted: grpc.aio.AbortError) -> None:
 
 
 async def _parse_or_abort(parse: Parse, data: bytes, context: grpc.aio.ServicerContext, text: str) -> Any:
-    """Parse a gRPC request's bytes, or abort the call with status INTERNAL if they are malformed."""
     try:
         return parse(data)
     except DecodeError as error:

@@ -97,7 +97,6 @@ class FileCheckpointer(InMemoryCheckpointer):
 
 
 def _parse_checkpoint_file(text: str, path: Path) -> tuple[int | None, str | None]:
-    """Return the block number and transaction ID from a checkpoint file's JSON text."""
     try:
         state = json.loads(text)
         block_number = state.get("blockNumber")

@@ -106,7 +106,6 @@ class GatewayClient:
 def _call_unary_rpc(
     method: Callable[..., Any], request: Any, timeout: float, transaction_id: str, error_class: type[E]
 ) -> Any:
-    """Call a gateway RPC with a timeout, and convert a gRPC failure to `error_class`."""
     began = time.monotonic()
     try:
         return method(request, timeout=timeout)

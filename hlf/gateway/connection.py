@@ -144,7 +144,6 @@ def _open_gateway(
 
 
 def _warn_if_expiring(identity: SigningIdentity | Identity) -> None:
-    """Log a warning if the identity's certificate expires within 30 days."""
     certificate = (identity.identity if isinstance(identity, SigningIdentity) else identity).certificate
     left = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
     if left < _EXPIRY_WARNING:
@@ -187,7 +186,6 @@ def _env_flag_is_true(environ: Mapping[str, str], name: str) -> bool:
 
 
 def _require_env_variable(environ: Mapping[str, str], name: str) -> str:
-    """Return an environment variable's value, or raise `ProfileError` if it is unset or empty."""
     value = environ.get(name)
     if not value:
         raise ProfileError(f"the environment variable {name} is not set", remedy="Source the organisation's env file.")

@@ -93,7 +93,6 @@ class EventStream(Generic[T]):
                 self._stream.cancel()
 
     def _reopen_grpc_stream(self) -> None:
-        """Start the gRPC stream of events, cancelling any previous one, unless this iterator has been closed."""
         with self._lock:
             if not self._closed.is_set():
                 if self._stream is not None:

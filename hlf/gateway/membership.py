@@ -23,7 +23,6 @@ def is_dismissed(profile: ConnectionProfile, channel: str) -> bool:
     """
 
     def refuses(peer: Endpoint) -> bool:
-        """Return whether a peer denies the caller's organisation access to the channel's configuration."""
         try:
             query_peer(peer, profile.identity, channel, "cscc", "GetChannelConfig", channel)
         except GatewayError as error:

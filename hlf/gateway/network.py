@@ -120,7 +120,6 @@ class Network:
         checkpoint: Checkpoint | None,
         number: Callable[[Any], int],
     ) -> EventStream[Any]:
-        """Return a stream of blocks that reconnects after a failure, and resumes after the last block returned."""
         position = self._start_checkpoint(start_block, checkpoint)
         return EventStream(
             self._client,
@@ -145,6 +144,5 @@ class Network:
 
 
 def _seek_position(start_block: int | None, checkpoint: Checkpoint | None) -> ab_pb2.SeekPosition:
-    """Return the `SeekPosition` at which events start: the checkpoint's block, `start_block`, or the next commit."""
     block = start_block if checkpoint is None or checkpoint.block_number is None else checkpoint.block_number
     return protoutil.seek_next_commit() if block is None else protoutil.seek_specified(block)

@@ -53,7 +53,6 @@ class ChannelRoots:
         self._majority_msp(identity.msp_id).chain(identity)
 
     def _fetch_channel_configs(self) -> None:
-        """Fetch the channel's configuration from a peer of each organisation, in parallel, and cache the answers."""
         organisations = {msp_id: peers for msp_id, peers in self._profile.organisations.items() if peers}
         with ThreadPoolExecutor(_MAX_PARALLEL_QUERIES) as pool:
             answers = pool.map(self._first_channel_config, organisations.values())
@@ -61,7 +60,6 @@ class ChannelRoots:
         self._configs = {msp_id: config for msp_id, config in by_organisation.items() if config is not None}
 
     def _first_channel_config(self, peers: tuple[Endpoint, ...]) -> ChannelConfig | None:
-        """Ask these peers in turn for the channel's configuration, and return the first valid answer, or None."""
         for peer in peers:
             try:
                 answer = query_peer(

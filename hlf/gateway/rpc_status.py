@@ -21,7 +21,6 @@ def error_details(error: grpc.RpcError) -> tuple[ErrorDetail, ...]:
 
 
 def _parse_error_details(value: bytes) -> tuple[ErrorDetail, ...]:
-    """Return the per-peer error details in a serialised `google.rpc.Status`, up to the first malformed one."""
     parsed: list[ErrorDetail] = []
     try:
         for packed in Status.FromString(value).details:

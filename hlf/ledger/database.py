@@ -150,7 +150,6 @@ class Database:
             shutil.rmtree(self._directory, ignore_errors=True)
 
     def _open_sqlite_connection(self) -> sqlite3.Connection:
-        """Open a new connection to the ledger's SQLite database, which syncs to disk unless the ledger is in memory."""
         # Connections move between threads, but the pool and the write lock ensure one thread at a time.
         connection = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False, timeout=30)
         try:
@@ -161,7 +160,6 @@ class Database:
         return connection
 
     def _create_or_check_schema(self) -> None:
-        """Create the ledger's tables in a new database, or raise `LedgerCorrupt` for another schema version."""
         self.writer.execute("PRAGMA journal_mode=WAL")
         version = self.writer.execute("PRAGMA user_version").fetchone()[0]
         if version == 0:
@@ -171,7 +169,6 @@ class Database:
 
 
 def _lock_ledger_directory(directory: Path) -> IO[bytes]:
-    """Lock a ledger's directory and return the open lock file, or raise `LedgerInUse` if it is already locked."""
     # The kernel releases the lock however the process ends.
     lock_file = (directory / "lock").open("wb")
     try:

@@ -271,7 +271,6 @@ class KVLedger:
             return snapshot.state.hash()
 
     def _stored_blocks(self) -> Iterator[tuple[int, common_pb2.Block]]:
-        """Yield (number, block) for every block from the genesis block on, raising `LedgerCorrupt` at a gap."""
         for number in itertools.count():
             data = self._blocks.data(number)
             if data is None:
@@ -281,7 +280,6 @@ class KVLedger:
             yield number, common_pb2.Block.FromString(data)
 
     def _check_block_extends_chain(self, block: common_pb2.Block, codes: Sequence[int]) -> None:
-        """Raise `InvalidBlock` unless a block has the next number, the right hashes and one code per transaction."""
         header = block.header
         if header.number != self._height:
             raise InvalidBlock(f"block {header.number} came where block {self._height} should")

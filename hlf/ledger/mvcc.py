@@ -101,7 +101,6 @@ def _validate_hashed_reads(namespace: str, collection: CollectionRWSet, state: S
 def _validate_range_query(
     namespace: str, query: kv_rwset_pb2.RangeQueryInfo, state: StateDB, updates: UpdateBatch
 ) -> bool:
-    """Return whether repeating a transaction's range query gives the same keys and versions as it recorded."""
     # An iterator that was not exhausted saw its end key; an exhausted one stopped before it.
     current = _current_range(
         namespace, query.start_key.encode(), query.end_key.encode(), state, updates, not query.itr_exhausted

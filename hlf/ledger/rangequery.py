@@ -121,5 +121,4 @@ class RangeQueryResults:
 
 
 def _sha256_of_concatenation(hashes: list[bytes]) -> bytes:
-    """Return the SHA-256 of these hashes joined together, which is their parent node in a Merkle tree."""
     return hashlib.sha256(b"".join(hashes)).digest()

@@ -253,7 +253,6 @@ class TxRWSet:
 
 
 def _parse_namespace_rwset(message: rwset_pb2.NsReadWriteSet) -> NsRWSet:
-    """Decode one chaincode's part of a read/write set: its public reads and writes, and its hashed private ones."""
     return NsRWSet(
         message.namespace,
         kv_rwset_pb2.KVRWSet.FromString(message.rwset),

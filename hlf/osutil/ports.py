@@ -136,7 +136,6 @@ def _reservations() -> Iterator[dict[int, tuple[int, float]]]:
 
 
 def _process_is_alive(pid: int) -> bool:
-    """Return whether a process with this PID exists and this user may send it signals."""
     try:
         os.kill(pid, 0)
     except (ProcessLookupError, PermissionError):  # PermissionError: another user's process has reused the id

@@ -192,13 +192,11 @@ class Field:
         return Field(node, path, self._source, self._error_class)
 
     def _is_scalar_of_type(self, *kinds: str) -> bool:
-        """Return whether the value is a scalar of one of these YAML types, such as "str" or "int"."""
         return isinstance(self._node, yaml.ScalarNode) and self._node.tag in {
             f"tag:yaml.org,2002:{kind}" for kind in kinds
         }
 
     def _require_scalar_text(self, kind: str, meaning: str) -> str:
-        """Return the text of a YAML scalar of this type, or raise an error that says `meaning` is expected."""
         if not isinstance(self._node, yaml.ScalarNode):
             raise self.error(f"expected {meaning}")
         if self._node.tag != f"tag:yaml.org,2002:{kind}":
@@ -277,7 +275,6 @@ def loads_json(text: str, path: str, error_class: type[Exception]) -> Field:
 
 
 def _json_node(value: Any) -> yaml.Node:
-    """Convert a parsed JSON value to the equivalent PyYAML node."""
     if isinstance(value, yaml.Node):
         return value
     if isinstance(value, list):

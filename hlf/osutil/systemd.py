@@ -80,7 +80,6 @@ def _escape_setting_value(value: str, end: str) -> str:
 
 
 def _file_owner_name(path: Path) -> str:
-    """Return the name of the user who owns a file, or the numeric user ID as text if the name is unknown."""
     number = path.stat().st_uid
     try:
         return pwd.getpwuid(number).pw_name

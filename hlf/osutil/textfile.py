@@ -31,7 +31,6 @@ def edit_text(content: bytes, change: Callable[[str], str]) -> bytes:
 
 
 def _detect_encoding(content: bytes) -> tuple[bytes, str]:
-    """Return the byte order mark of a file's content and the encoding that it indicates, by default UTF-8."""
     return next(((mark, encoding) for mark, encoding in _BYTE_ORDER_MARKS if content.startswith(mark)), (b"", "utf-8"))
 
 

@@ -72,7 +72,6 @@ class _TimeoutProtocol(H11Protocol):
 
     @property
     def _is_idle(self) -> bool:
-        """Whether the HTTP connection has no request in progress."""
         return self.cycle is None or self.cycle.response_complete
 
     def _make_room(self) -> None:

@@ -88,7 +88,6 @@ def last_config_index(block: common_pb2.Block) -> int:
 
 
 def _encode_der_element(tag: int, content: bytes) -> bytes:
-    """Encode an ASN.1 element in DER: its tag, its length and its content."""
     size = len(content)
     if size < 0x80:
         return bytes([tag, size]) + content

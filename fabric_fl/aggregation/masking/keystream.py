@@ -96,5 +96,4 @@ def pair_mask(me: str, secrets: Mapping[str, bytes], size: int) -> UInt32:
 
 
 def _aes_ctr_encryptor(secret: bytes) -> CipherContext:
-    """Return an AES-CTR encryptor with `secret` as its key and a zero counter, which generates a mask's keystream."""
     return Cipher(AES(secret), CTR(bytes(16))).encryptor()

@@ -146,14 +146,12 @@ class AggregationWorker:
             _result_or_raise(greeting)
 
     def _write_request(self, line: str) -> None:
-        """Send one line of JSON to the worker process's standard input."""
         assert self._process is not None
         assert self._process.stdin is not None
         self._process.stdin.write(line)
         self._process.stdin.flush()
 
     def _read_response(self) -> messages.Json | None:
-        """Read one line of JSON from the worker process; None if its output has ended."""
         assert self._process is not None
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
@@ -179,7 +177,6 @@ class AggregationWorker:
 
 
 def _result_or_raise(answer: messages.Json) -> messages.Json:
-    """Return the result in a response of the worker process, or raise the error that the response holds."""
     if "error" in answer:
         raise messages.error_from_json(answer["error"])
     result: messages.Json = answer["result"]

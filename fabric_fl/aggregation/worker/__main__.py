@@ -41,7 +41,6 @@ def serve(requests: TextIO, answers: TextIO) -> None:
 
 
 def _fsync_and_close_files(files: Sequence[FileIO]) -> None:
-    """Flush each file to disk and close it, ignoring errors of the flush."""
     for file in files:
         with file, suppress(OSError):  # the blob store syncs the file again and reports any error
             os.fsync(file.fileno())

@@ -120,7 +120,6 @@ def _scorecard_rows(feature: Feature, values: Float64) -> Iterator[tuple[int, di
 
 
 def _format_range(low: float | None, high: float | None) -> str:
-    """Return a range of values as text, such as "up to 5", "6 to 9" or "10 or more"."""
     if low == high and low is not None:
         return f"{low:,.12g}"
     if low is None:

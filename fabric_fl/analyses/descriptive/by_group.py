@@ -104,7 +104,6 @@ class Groups(MultiRoundStudy):
 
     @property
     def _totals_per_round(self) -> tuple[int, int, int]:
-        """Return how many numbers an organisation sends in each round of a Table 1: counts, sums, and rank sums."""
         groups, numbers = levels(self.by), len(self.numbers)
         counted = self._group_count_totals + (numbers * CELLS + 1 if self.version >= OF_PATIENTS else 0)
         return counted, groups * (3 * numbers + len(self.values)) + numbers * groups * CELLS, numbers * (groups + 1)
@@ -208,7 +207,6 @@ class Groups(MultiRoundStudy):
     def _rounded_histogram(
         self, table: Table, column: Number, ends: Sequence[int], chosen: Mask, label: str
     ) -> list[int]:
-        """Return a histogram of a numeric column over the `chosen` records, with rounded counts."""
         counts = np.bincount(np.searchsorted(ends[1:-1], table.values[column.name][chosen]), minlength=CELLS)
         return round_series(counts.tolist(), f"{label}|{column.name} cells", self.chance)
 

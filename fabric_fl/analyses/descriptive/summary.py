@@ -41,7 +41,6 @@ class Description(MultiRoundStudy):
         self._names = options.names("columns")
 
     def _prepare(self) -> None:
-        """Look up the columns to describe in the schema, and build the design matrix of their variables."""
         self.columns = chosen_columns(self.terms.schema, self._names)
         names = [column.name for column in self.columns]
         # Missing values are counted separately.

@@ -139,7 +139,6 @@ def _other_level_indices(counts: SummaryCounts, column: Column, level: int) -> l
 
 
 def _why_suppressed(counts: SummaryCounts, name: str) -> str:
-    """Return the reason why a row of the summary table has no statistics, such as too few records."""
     verdicts, place = counts.verdicts, counts.design.places.get((name,))
     least = counts.terms.schema.least
     if place is not None and verdicts.why[place] == SAME:

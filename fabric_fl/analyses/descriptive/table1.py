@@ -168,7 +168,6 @@ def _suppressed_cell(combined: Table1Totals) -> str:
 
 
 def _statistics_record(term: str, group: str, **values: float | None) -> dict[str, Any]:
-    """Return the machine-readable statistics of one variable in one group, with None for those not given."""
     names = ("people", "mean", "deviation", "lower_quartile", "median", "upper_quartile", "share", "p", "rank_p")
     return {"term": term, "group": group} | {name: values.get(name) for name in names}
 
@@ -217,7 +216,6 @@ def _numeric_column_rows(
 
 
 def _quartiles(edges: Float64, cells: Float64) -> tuple[float, ...]:
-    """Return the lower quartile, median and upper quartile, interpolated from a histogram."""
     if not cells.sum():
         return (math.nan,) * 3
     cumulative = np.concatenate([[0.0], np.cumsum(cells)]) / cells.sum()
@@ -225,7 +223,6 @@ def _quartiles(edges: Float64, cells: Float64) -> tuple[float, ...]:
 
 
 def _welch_p(people: Float64, means: Float64, deviations: Float64) -> float | None:
-    """Return the p-value of Welch's test that these means are equal."""
     if len(people) < 2 or (deviations <= 0).any():
         return None
     groups, weights = len(people), people / deviations**2
@@ -237,7 +234,6 @@ def _welch_p(people: Float64, means: Float64, deviations: Float64) -> float | No
 
 
 def _kruskal_wallis_p(people: Float64, ranks: Float64, squares: float) -> float | None:
-    """Return the p-value of the Kruskal-Wallis test, from the combined sums of ranks."""
     total = float(people.sum())
     if len(people) < 2 or not total:
         return None
@@ -250,7 +246,6 @@ def _kruskal_wallis_p(people: Float64, ranks: Float64, squares: float) -> float 
 
 
 def _independence_p(counts: Float64) -> float | None:
-    """Return the p-value of Pearson's chi-squared test, or Fisher's for two by two, for `[groups, levels]`."""
     counts = counts[:, counts.any(axis=0)]
     if len(counts) < 2 or counts.shape[1] < 2:
         return None
@@ -276,5 +271,4 @@ def _fisher(counts: Float64) -> float:
 
 
 def _log_binomial(total: int, chosen: int) -> float:
-    """Return the natural logarithm of the binomial coefficient "`total` choose `chosen`"."""
     return math.lgamma(total + 1) - math.lgamma(chosen + 1) - math.lgamma(total - chosen + 1)

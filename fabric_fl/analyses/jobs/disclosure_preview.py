@@ -246,7 +246,6 @@ def _defer_corrections(whole: Table, studies: DifferencingGuard) -> tuple[Table,
 
 
 def _why_excluded(study: Study, choice: RecordChoice | None, count: int) -> str:
-    """Return the reason for excluding records, worded to end the sentence that says how many records take part."""
     if choice is None:
         return ": those with which the analysis began."
     if not choice.why:
@@ -324,7 +323,6 @@ def _newcomer_warnings(
 
 
 def _level_masks(records: Table, name: str) -> Iterator[tuple[str, Mask]]:
-    """Yield (level name, record mask) for each level of a categorical or yes-no column."""
     column, values = records.schema.column(name), records.values[name]
     names = ["no", "yes"] if isinstance(column, YesNo) else []
     if isinstance(column, Category):

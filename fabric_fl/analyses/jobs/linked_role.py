@@ -219,7 +219,6 @@ class LinkedRole:
             self._publish_update(round_)
 
     def _fetch_message(self, digest: str, size: int, authors: list[str]) -> UInt64:
-        """Download a protocol message by its digest, retrying until a timeout, and return it as a uint64 array."""
         fetch = partial(self._part.reader.fetch, digest, size, authors)
         path = retry_on(BlobUnavailableError, fetch, _POLL_INTERVAL_S, _MESSAGE_TIMEOUT_S)
         return np.frombuffer(path.read_bytes(), "<u8").astype(np.uint64, copy=False)
@@ -327,7 +326,6 @@ class LinkedRole:
         return None
 
     def _notify(self, text: str) -> None:
-        """Show a notice to the organisation's user, with MSP IDs replaced by the organisations' names."""
         self._part.notify(with_names(text, self._part.ledger))
 
 

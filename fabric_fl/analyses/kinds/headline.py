@@ -109,7 +109,6 @@ class Wording:
         return "people" if self.findings.people in (None, self.findings.records) else "records"
 
     def _too_few_outcomes_headline(self) -> Headline | None:
-        """Return a headline that says that the outcome is too rare or too common to compare; None if it is neither."""
         outcomes, name = self.measure.outcomes(self.findings), self.measure.outcome
         if outcomes is None or outcomes >= MIN_OUTCOMES:
             return None
@@ -142,7 +141,6 @@ class Wording:
         )
 
     def _collinearity_headline(self) -> Headline | None:
-        """Return a headline that names two columns with almost the same information; None if there are none."""
         pair = self.findings.most_alike
         if pair is None or self.findings.highest_vif < VIF_LIMIT:
             return None
@@ -272,7 +270,6 @@ class _OneColumn:
         return Headline(sentence, " ".join(more), p=p, claims=True, shows_ratio=False)
 
     def _mean_time_sentence(self, comparison: Comparison, difference: Estimate) -> str:
-        """Return a sentence about the difference in restricted mean survival time between two groups."""
         scale = Scale.of_means([difference], difference, self._measure.time_unit, ("shorter", "longer"))
         subject, group = (
             f"the mean time without {self._measure.outcome}",
@@ -328,7 +325,6 @@ class _OneColumn:
         return Headline(sentence, claims=is_significant, shows_ratio=not self.findings.has_square)
 
     def _nonlinearity_headline(self) -> Headline | None:
-        """Return a headline that says that a numeric column's association may not be linear; None if not shown."""
         p = self.wording.findings.link_p
         if not isinstance(self.column, Number) or p is None or p >= SIGNIFICANT:
             return None
@@ -413,7 +409,6 @@ class _OneColumn:
 
 
 def _effects_without_missing(column: ColumnFindings) -> list[Effect]:
-    """Return a column's estimated effects, except the effect of its value being missing."""
     return [effect for effect in column.effects if effect.level != NOT_KNOWN]
 
 

@@ -81,7 +81,6 @@ def _column_findings(name: str, rows: Sequence[Record], squares: Sequence[Record
 
 
 def _effect_from_row(name: str, record: Record) -> Effect:
-    """Convert one row of a regression's results table to an `Effect`, with its estimate and interval."""
     level, against = record["term"].removeprefix(name).removeprefix(": "), record["label"].partition(", against ")[2]
     effect = Effect(record["label"], level, against, record["per"], p=record["p"], why=record["why"] or "")
     if effect.why:

@@ -72,7 +72,6 @@ def latest_time(groups: Sequence[Steps], unit: str) -> Time | None:
 
 
 def _records_by_group(report: Report) -> dict[str, list[Mapping[str, Any]]]:
-    """Return the rows of a survival report's table, keyed by the group whose curve they belong to."""
     groups: dict[str, list[Mapping[str, Any]]] = {}
     for record in report.records:
         groups.setdefault(record["group"], []).append(record)

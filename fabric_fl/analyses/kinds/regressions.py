@@ -132,7 +132,6 @@ class Regression(ComparativeAnalysis):
 
     @property
     def _intercept_phrase(self) -> str:
-        """Return a phrase that says whether each organisation has its own intercept or all share one."""
         separate = "with a separate intercept for each organisation"
         return separate if self.adjusts_for_organisation else "with one common intercept"
 
@@ -150,7 +149,6 @@ class Regression(ComparativeAnalysis):
             yield f"The reference is {listed(levels)}."
 
     def _standard_errors_sentence(self, findings: Findings) -> str:
-        """Return a methods sentence that says whether standard errors are model-based, robust or clustered."""
         if not findings.is_robust:
             return "Standard errors are model-based."
         if findings.people is None:
@@ -324,7 +322,6 @@ class Cox(Regression):
         return "with a separate baseline hazard for each organisation"
 
     def _model_sentences(self) -> Iterator[str]:
-        """Yield methods sentences about the time column, the handling of ties, and the model's terms."""
         yield f"The time is “{self.fields.get('time')}”, and ties were handled by Efron's method."
         yield from super()._model_sentences()
 

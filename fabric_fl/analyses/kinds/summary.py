@@ -40,7 +40,6 @@ class Summary(Analysis):
 
     @property
     def _column_names(self) -> str:
-        """Return the names of the described columns as a list in prose, or "all columns"."""
         return names(self.fields["columns"]) if self.fields.get("columns") else "all columns"
 
     def planned(self) -> str:

@@ -95,7 +95,6 @@ class Survival(ComparativeAnalysis):
         return replace(headline, people=pooled_risks(self.terms, report), cautions=cautions)
 
     def _single_curve_sentence(self, report: Report, findings: Findings) -> str:
-        """Return the headline sentence for a survival curve without groups: the overall risk up to a time."""
         comparison = findings.comparison
         if comparison is None:
             return (is_pooled(report) and pooled_risks(self.terms, report)) or f"{report.title.rstrip('.')}."

@@ -114,7 +114,6 @@ class Regression(Study):
     width = 12
 
     def _read(self, options: Options) -> None:
-        """Read the regression's options: time column, predictors, reference levels, penalty and robust errors."""
         self.time = options.name("time") if self.kind in (COX, POISSON) else None
         self._names = options.names("columns")
         self._reference = options.words("reference")
@@ -386,7 +385,6 @@ def _link_test_p(whole: Float64, score: Float64, inverse: Float64) -> float:
 
 
 def _times_log(count: float, share: float) -> float:
-    """Return `count * log(share)`, or 0 if the count is 0."""
     return count * math.log(share) if count > 0 else 0.0
 
 
@@ -450,7 +448,6 @@ def _reason(study: Regression, fit: Fit, index: int, term: Term) -> str:
 
 
 def _format_coefficient_row(study: Regression, record: dict[str, Any]) -> tuple[str, ...]:
-    """Return one row of the coefficient table as text: label, estimate, interval and p-value."""
     if record["why"] is not None:
         return record["label"], "-", record["why"], ""
     if study.kind == LINEAR:

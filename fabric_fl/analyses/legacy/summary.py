@@ -91,7 +91,6 @@ class Summary(Study):
         return encoding.steps(np.concatenate(parts_), _BITS)
 
     def _decode_totals(self, model: Model) -> Float64:
-        """Decode a committed model's combined totals as floats; raise an error if they cover no records."""
         numbers = encoding.from_steps(encoding.totals(model, self.organisations, self.width), _BITS)
         if not numbers[0]:
             raise too_few_records_error("no records are left")

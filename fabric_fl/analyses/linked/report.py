@@ -170,7 +170,6 @@ def _records(design: LinkedDesign, fit: Fit, names: Mapping[str, str]) -> Iterat
 
 
 def _format_coefficient_row(record: Mapping[str, Any], *, is_linear: bool) -> tuple[str, ...]:
-    """Return one coefficient's table row as text: label, estimate, interval, p-value and the column's organisation."""
     if record["why"] is not None:
         return record["label"], "-", record["why"], "", record["from"]
     if is_linear:

@@ -200,7 +200,6 @@ class _QuestionBuilder:
         return self._planned(understood, read)
 
     def _preview_columns(self, names: Sequence[str]) -> tuple[TablePreview, Table | None]:
-        """Read the named columns of the analyst's table, and return a preview and the parsed table."""
         return preview_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
 
     def _guessed(self, unfit: set[str]) -> QuestionForm:

@@ -161,7 +161,6 @@ class Columns:
         return self._schema_yaml(columns, self.labels[self.form.target])
 
     def _schema_yaml(self, columns: Sequence[Mapping[str, Any]], target: str) -> str:
-        """Return the YAML text of a schema with these column entries and this target."""
         missing = [word for word in self.draft.missing if word in NOTHING]  # Other words are specific to this table.
         return replace(self.draft, columns=columns, target=target, left_out={}, missing=missing).to_yaml()
 
@@ -352,6 +351,5 @@ def _span(
 
 
 def _parse_number(text: str) -> int | float:
-    """Parse a number with a decimal point or comma, and return an int if it is whole."""
     value = float(str(text).replace(",", "."))
     return int(value) if math.isfinite(value) and value == int(value) else value

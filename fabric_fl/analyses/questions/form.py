@@ -196,7 +196,6 @@ class QuestionForm:
 
 
 def _kind_unit_and_range(column: Column) -> dict[str, str]:
-    """Return a column's kind as a dict, with its unit and range if it is numeric."""
     if not isinstance(column, Number):
         return {"kind": column.kind}
     return {"kind": column.kind, "unit": column.unit or "", "low": str(column.low), "high": str(column.high)}

@@ -151,7 +151,6 @@ def _records(study: SharedRegression, fit: Fit) -> Iterator[dict[str, Any]]:
 
 
 def _crude_and_heterogeneity(study: SharedRegression, fit: Fit, index: int, row: Row, reach: float) -> dict[str, Any]:
-    """Return a row's crude (unadjusted) estimate, and the p-value of heterogeneity between organisations."""
     crude: dict[str, Any] = dict.fromkeys(("crude", "crude_low", "crude_high", "crude_p"))
     value, error = (float(numbers[index]) * row.term.per for numbers in fit.crude)
     if value == value and error > 0 and index not in fit.why:  # noqa: PLR0124 - false for NaN
@@ -175,7 +174,6 @@ def _separation_counts(study: SharedRegression, fit: Fit, row: Row) -> str | Non
 
 
 def _format_coefficient_row(study: SharedRegression, record: dict[str, Any]) -> tuple[str, ...]:
-    """Return one row of the coefficient table as text: label, estimate, interval and p-value."""
     if why := record["why"] or record.get("withheld"):
         return record["label"], "-", why, ""
     if study.kind == LINEAR:
@@ -304,7 +302,6 @@ def _facts(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
 
 
 def _linear_fit_statistics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
-    """Yield R² within organisations, its adjusted form and the residual standard error."""
     squares, residual_squares, freedom = -2 * fit.state.null, fit.checks.pearson, study.freedom(fit.state, fit.rank)
     if squares > 0:
         yield "r_squared", 1 - residual_squares / squares

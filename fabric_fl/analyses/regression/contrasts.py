@@ -95,7 +95,6 @@ class Contrasts:
         return self._main_effect_row(term, parts[0], where) if len(parts) == 1 else self._interaction_row(term, *parts)
 
     def _main_effect_row(self, term: Term, parts: Parts, where: Subgroup | None) -> Row:
-        """Return the results table row for a main effect, in a subgroup or at the mean of interacting columns."""
         form = np.zeros(len(self._design))
         for name, weight in parts.items():
             form[self._design.places[(name,)]] += weight

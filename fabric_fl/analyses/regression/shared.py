@@ -214,7 +214,6 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def _initial_newton_state(self) -> NewtonState:
-        """Return the Newton fit's state before the first round: all zeros, sized for this regression."""
         return NewtonState.start(self.columns, len(self.table_columns))
 
     @cached_property

@@ -76,7 +76,6 @@ class ValidationResult:
 
 
 def _round_to_multiple(value: float, step: int) -> int:
-    """Round a value to the nearest multiple of `step`, with halves rounded up."""
     return step * math.floor(value / step + 0.5)
 
 

@@ -447,7 +447,6 @@ def _curve(group: str, borders: Float64, ends: Counts, after: int) -> LifeCurve:
 
 
 def _format_survival_row(curve: LifeCurve, times: Sequence[float]) -> tuple[str, ...]:
-    """Return one curve's table row as text: group, survival and number followed at each time, and the median."""
     known = dict(
         zip(curve.end.tolist(), zip(curve.survival.tolist(), curve.watched.tolist(), strict=True), strict=True)
     )

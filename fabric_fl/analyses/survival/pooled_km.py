@@ -113,7 +113,6 @@ class Curves(GroupedSurvival):
     design: Design
 
     def _read(self, options: Options) -> None:
-        """Read the survival curves' options: version, step length, time column and grouping column."""
         options.whole("v", VERSION, VERSION, VERSION)
         step = options.number("step", 1, 1e-9, 1e15)
         self._given = {"organisations": self.organisations, "time": options.name("time"), "step": step}

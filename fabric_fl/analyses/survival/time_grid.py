@@ -193,6 +193,5 @@ def _border(time: float, column: Number) -> int:
 
 
 def _plural_unit(column: Number) -> str:
-    """Return a time column's unit, in the plural if it is day, week, month or year."""
     unit = column.unit or ""
     return f"{unit.lower()}s" if unit.lower() in ("day", "week", "month", "year") else unit

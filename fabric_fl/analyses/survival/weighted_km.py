@@ -200,7 +200,6 @@ class WeightedCurves(GroupedSurvival):
         return f"{self.by.name}: {curve.level}" if self.by and curve.level else "all"
 
     def _format_survival_row(self, curve: Curve, times: list[float], shown: list[int]) -> tuple[str, ...]:
-        """Return one curve's table row as text: label, survival and number at risk at each time, and the median."""
         cells = (f"{curve.survival[at]:.2f} ({curve.at_risk[at]:,})" for at in shown)
         return self._curve_label(curve), *cells, _median(times, curve)
 

@@ -75,7 +75,6 @@ class PaperText:
             yield "Statistics", statistics
 
     def _missing_data_sentences(self) -> Iterator[str]:
-        """Yield the paper's sentences about excluded people and the handling of missing values."""
         if isinstance(self.report.flow, Flow):
             yield f"{self.report.flow.sentence} No value was imputed."
         used = {column.name for column in self.report.findings.columns} if self.report.findings else set()
@@ -112,7 +111,6 @@ def variables(terms: DataSpec) -> Iterator[tuple[str, str]]:
 
 
 def _range_or_levels(column: Column) -> str:
-    """Return a numeric column's range and unit, or another column's levels, as text."""
     if isinstance(column, Number):
         unit = f" {column.unit}" if column.unit else ""
         dates = f", {column.between}" if column.between else ""

@@ -149,7 +149,6 @@ def disclosed_by_plan(terms: DataSpec) -> tuple[tuple[str, str], ...]:
 
 
 def _disclosed_details(column: Column) -> Iterator[str]:
-    """Yield phrases for what a column's schema entry reveals of the creator's table, such as levels and ranges."""
     if isinstance(column, Category):
         yield f"words that ten records share: {', '.join(column.answers)}"
     if isinstance(column, Number):

@@ -210,7 +210,6 @@ class RunningExample:
         return report
 
     def _write_and_read_task_file(self, members: list[str], kind: str, *, plain: bool) -> TaskDraft:
-        """Write the example's task file and return it as a parsed draft; with `plain`, without masking."""
         file = self._home / "task.yaml"
         file.write_text(yaml.safe_dump(_example_task_fields(self.task, self._example, members, kind), sort_keys=False))
         draft = read_task_file(file)
@@ -220,7 +219,6 @@ class RunningExample:
 
     @contextmanager
     def _participant_processes(self) -> Iterator[Processes]:
-        """Run `participant run` for each organisation, as a context manager that yields the subprocesses."""
         commands = {}
         for profile, (_, file) in self._files.items():
             command = [sys.executable, "-c", "from fabric_fl.cli import main; main()", "participant", "run", self.task]

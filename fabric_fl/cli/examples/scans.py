@@ -89,7 +89,6 @@ def _train_common_model(folder: Path, files: dict[str, Path], notify: Notify, *,
 
 @contextmanager
 def _importing_from(folder: Path) -> Iterator[None]:
-    """Put `folder` first on `sys.path` for the duration of the context."""
     sys.path.insert(0, str(folder))
     try:
         yield
@@ -103,7 +102,6 @@ def _wait_for_processes(processes: Processes) -> None:
 
 
 def _train_local_model(file: Path) -> Any:
-    """Train a PyTorch network on one clinic's scans only, as a baseline for the common model."""
     import torch
 
     from fabric_fl.examples.take_part import dataset, train
@@ -117,7 +115,6 @@ def _train_local_model(file: Path) -> Any:
 
 
 def _predict_digits(net: Any, held_out: scans.Scans) -> Any:
-    """Return the class that a PyTorch network predicts for each held-out image, as a numpy array."""
     import torch
 
     with torch.no_grad():

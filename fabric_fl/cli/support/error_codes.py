@@ -275,7 +275,6 @@ class _Reader:
             self._add_case(code, *map(module.sentence, texts_of_case))
 
     def _add_case(self, code: str, message: str, remedy: str) -> None:
-        """Add a message and its remedy to an error code's explanation; without a message, add only the remedy."""
         if (found := self._found.get(code)) is None:
             return
         if not message:

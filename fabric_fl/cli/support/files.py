@@ -44,7 +44,6 @@ def require_files(*paths: Path | None) -> None:
 
 
 def _unreadable_file_advice(path: Path) -> str:
-    """Return advice for an input file that cannot be opened, such as a similar name in the same folder."""
     try:
         names = [entry.name for entry in path.parent.iterdir() if entry.is_file() or (entry / "x.npy").exists()]
     except OSError:

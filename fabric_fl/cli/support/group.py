@@ -57,17 +57,14 @@ class Group(click.Group):
                     formatter.write_dl([(name.ljust(widest), summaries[name]) for name in names])
 
     def _named(self, name: str) -> click.Command | None:
-        """Return the subcommand with exactly this name, or None."""
         return self.commands.get(name)
 
     def _summaries(self) -> dict[str, str]:
-        """Return the first sentence of each visible subcommand's help, by name."""
         helps = {name: command.help or "" for name, command in self.commands.items() if not command.hidden}
         paragraphs = {name: inspect.cleandoc(text).partition("\n\n")[0] for name, text in helps.items()}
         return {name: _SENTENCE_END.split(" ".join(text.split()))[0] for name, text in paragraphs.items()}
 
     def _suggest_commands(self, ctx: click.Context, typed: str) -> list[str]:
-        """Return suggestions for an unknown command: nested subcommands of that name, or the closest spelling."""
         names = self.list_commands(ctx)
         below = [
             f"{name} {inner.name}"

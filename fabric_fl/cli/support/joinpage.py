@@ -123,7 +123,6 @@ class FolderJoining:
         return self._request_file.read_bytes()
 
     def _require_invitation(self) -> Invitation:
-        """Return the saved invitation to join a network; raise `FabricFLError` if there is none yet."""
         if self.invitation is None:
             raise FabricFLError(
                 "there is no invitation yet", code="FL-JOIN-INVITATION", remedy="Choose the file invitation.fl first."
@@ -135,14 +134,12 @@ class FolderJoining:
         return Newcomer(self._require_invitation(), self._home, notify=logger.info)
 
     def _await_admission_and_start(self) -> None:
-        """Wait until the members have admitted the organisation, and start its part of the network."""
         assert self._request is not None
         newcomer = self._newcomer()
         newcomer.wait(self._request)
         self._profile = newcomer.begin(self._request)
 
     def _run_in_background(self, step: Callable[[], None]) -> None:
-        """Run a step of joining in a daemon thread, and store a `FabricFLError`'s message and remedy in `problem`."""
 
         def run() -> None:
             try:

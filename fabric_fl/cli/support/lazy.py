@@ -50,7 +50,6 @@ class LazyGroup(Group):
         return list(self._lazy)
 
     def _named(self, name: str) -> click.Command | None:
-        """Import and return the subcommand with this name or alias; None if there is none."""
         name = self.aliases.get(name, name)
         if name not in self._lazy:
             return None

@@ -88,7 +88,6 @@ def _narrow(widths: list[int], room: int) -> None:
 
 
 def _wrap_row(row: Sequence[str], widths: Sequence[int]) -> list[str]:
-    """Format one table row as lines of aligned text, wrapping each cell to its column's width."""
     columns = [
         [cell] if len(cell) <= size else textwrap.wrap(_COMMA.sub(", ", cell), size, break_on_hyphens=False)
         for cell, size in zip(row, widths, strict=True)
@@ -100,7 +99,6 @@ def _wrap_row(row: Sequence[str], widths: Sequence[int]) -> list[str]:
 
 
 def _format_cell(value: object) -> str:
-    """Format a value for a table cell: "-" if it is empty, and a list joined with commas."""
     if value in (None, "", {}):
         return "-"
     if isinstance(value, (list, tuple)):
@@ -173,7 +171,6 @@ def with_decimals(value: Any) -> Any:
 
 
 def _from_millionths(part: Any) -> Any:
-    """Convert an integer in millionths to a float; for a dict, convert each of its values."""
     if not isinstance(part, dict):
         return part / 1e6
     if all(isinstance(number, int) for number in part.values()):

@@ -84,7 +84,6 @@ def _earlier_populations(
 
 
 def _find_or_create_population(name: str, known: Sequence[Population]) -> Population:
-    """Return the known patient population with this name or ID, or else a new one."""
     from fabric_fl.data.population import Population
 
     new = Population.named(name)

@@ -111,7 +111,6 @@ def with_confirmed(
 
 
 def _display_path(path: Path) -> str:
-    """Return a path relative to the working directory if it is inside it, and otherwise unchanged."""
     here = Path.cwd()
     return str(path.relative_to(here)) if path.is_relative_to(here) else str(path)
 

@@ -82,7 +82,6 @@ def _detail_rows(verification: Verification) -> Iterator[Row]:
 
 
 def _dissent_row(finding: Finding) -> Row:
-    """Return the table row for a validator's attestation that differs from the committed result."""
     return finding.what, finding.where, finding.organisation, finding.message
 
 

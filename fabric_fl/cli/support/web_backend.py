@@ -160,7 +160,6 @@ class ConnectedOrganisation:
         return self._failures.get(task, "")
 
     def _create_if_counted(self, draft: TaskDraft) -> bool:
-        """Create the drafted task if all organisations have sent their record counts; return whether it was created."""
         session = self._session
         ready = count_data(session.ledger, session.store, session.reader, draft)
         if ready is not None:
@@ -169,7 +168,6 @@ class ConnectedOrganisation:
 
 
 def _to_recomputed_round(replayed: RoundReplay | UncommittedRound) -> RecomputedRound:
-    """Convert the audit's result for one round into the `RecomputedRound` that the web interface shows."""
     findings = tuple(map(str, (*replayed.findings, *replayed.remarks)))
     if isinstance(replayed, UncommittedRound):
         return RecomputedRound(replayed.number, "", "", "differs" if replayed.findings else replayed.status, findings)

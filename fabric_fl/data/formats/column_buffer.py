@@ -72,7 +72,6 @@ class FileColumnBuffer(ColumnBuffer):
         return np.memmap(self._path, self._kind, "r") if self._count else np.zeros(0, np.int8)
 
     def _flush_to_file(self) -> None:
-        """Append the values that are waiting in memory to the column's file, and release them."""
         if self._parts:
             with self._path.open("ab") as file:
                 file.write(b"".join(part.tobytes() for part in self._parts))

@@ -104,7 +104,6 @@ def _drop_false_space_layout(layouts: list[Layout]) -> list[Layout]:
 
 
 def _rows_match_header_width(layout: Layout) -> bool:
-    """Return whether most rows have as many cells as the header."""
     number = header_row(layout)
     if number is None:
         return False
@@ -123,7 +122,6 @@ def _has_row_names(head: list[Row]) -> bool:
 
 
 def _with_row_name_header(rows: Callable[[], Iterator[Row]]) -> Iterator[Row]:
-    """Yield a table's rows, with an empty header cell added for the first column, which holds row names."""
     lines = rows()
     yield ["", *next(lines)]
     yield from lines
@@ -232,7 +230,6 @@ class _Text:
         return map(blanks_to_separator, lines) if self.separator == BLANKS else lines
 
     def _csv_reader(self, lines: Iterable[str]) -> Reader:
-        """Return a strict `csv` reader that splits lines at this file's separator, and skips spaces before cells."""
         return csv.reader(lines, delimiter=self.separator, skipinitialspace=True, strict=True)
 
     def _split_into_rows(self, file: TextIO) -> Iterator[Row]:

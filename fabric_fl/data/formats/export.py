@@ -86,7 +86,6 @@ def write_workbook(file: Path | IO[bytes], sheets: Mapping[str, Iterable[Iterabl
 
 
 def _write_cell(sheet: Any, place: tuple[int, int], cell: object, formats: Mapping[Any, Any]) -> None:
-    """Write a value to a worksheet cell as a boolean, date, number or text. Missing values leave it empty."""
     if isinstance(cell, bool):
         sheet.write_boolean(*place, cell)
     elif type(cell) in formats:

@@ -89,7 +89,6 @@ def _atomic_folder(folder: Path) -> Iterator[Path]:
 
 
 def _unwritable_folder_error(folder: Path, why: str) -> FabricFLError:
-    """Build the error (FL-OUTPUT-FILE) which says that the output folder cannot be written, and why."""
     return FabricFLError(
         f"cannot write {folder}: {why}",
         code="FL-OUTPUT-FILE",

@@ -64,7 +64,6 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
     places = [[_header_positions(sheet).get(name) for name in header] for sheet in sheets]
 
     def rows() -> Iterator[Row]:
-        """Yield the rows of all joined sheets, one sheet after another."""
         for index, (sheet, positions) in enumerate(zip(sheets, places, strict=True)):
             number = header_row(sheet) or 0
             yield from [_ABOVE] * number
@@ -105,7 +104,6 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
 
 
 def _header_positions(layout: Layout) -> dict[str, int]:
-    """Return the index of each column of a sheet, by its normalised header."""
     number = header_row(layout)
     names = [] if number is None else distinct_names(layout.head[number])
     return {heading(name): position for position, name in enumerate(names) if heading(name)}

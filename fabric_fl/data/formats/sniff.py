@@ -109,7 +109,6 @@ def _reject_unsupported_zip(path: Path) -> None:
 
 
 def _zip_member_names(path: Path) -> list[str]:
-    """Return the names of the files in a ZIP archive; an empty list if it is damaged or unreadable."""
     try:
         with zipfile.ZipFile(path) as archive:
             return archive.namelist()
@@ -118,7 +117,6 @@ def _zip_member_names(path: Path) -> list[str]:
 
 
 def _unsupported_format_error(path: Path, name: str, remedy: str) -> TableError:
-    """Build the error (FL-DATA-KIND) which says that a file has the format `name`, from which tables are not read."""
     return TableError(
         f"{path.name} is {name}, and tables are read from CSV and workbooks", code="FL-DATA-KIND", remedy=remedy
     )

@@ -132,7 +132,6 @@ def frame_layout(data: Any) -> Layout | None:
 
 
 def _layout_with_header(name: str, header: Row, data: Any) -> Layout:
-    """Build a `Layout` whose rows are `header` followed by the records of a DataFrame or database cursor."""
 
     def rows() -> Iterator[Row]:
         return chain([header], map(_native_row, _iter_frame_or_cursor_rows(data)))
@@ -141,7 +140,6 @@ def _layout_with_header(name: str, header: Row, data: Any) -> Layout:
 
 
 def _iter_frame_or_cursor_rows(data: Any) -> Iterator[Any]:
-    """Return an iterator over the rows of a pandas DataFrame, a polars DataFrame or a database cursor."""
     if hasattr(data, "itertuples"):
         return iter(data.itertuples(index=False, name=None))
     if hasattr(data, "iter_rows"):
@@ -150,7 +148,6 @@ def _iter_frame_or_cursor_rows(data: Any) -> Iterator[Any]:
 
 
 def _native_row(row: Any) -> Row:
-    """Return a row with its cells converted from NumPy, pandas or database types to built-in Python types."""
     return [_CONVERTERS[type(cell)](cell) for cell in row]
 
 
@@ -184,12 +181,10 @@ def _numpy_scalar_to_python(cell: Any) -> object:
 
 
 def _datetime64_to_datetime(cell: Any) -> object:
-    """Convert a NumPy `datetime64` to a Python `datetime`, to the microsecond; NaT gives None."""
     return cell.astype("datetime64[us]").item()
 
 
 def _decode_bytes_cell(cell: bytes) -> str:
-    """Decode a cell of bytes as UTF-8, with Windows-1252 for any bytes that are not valid in UTF-8."""
     return cell.decode("utf-8", OR_WINDOWS)
 
 

@@ -116,7 +116,6 @@ class _Sheet:
         )
 
     def _struck_out_rows(self) -> Iterator[int]:
-        """Yield the indices of the rows in which more than half of the cells with a value are struck out."""
         for index, row in enumerate(self._raw_rows()) if self._seen.struck else ():
             if columns := self._seen.struck.get(index):
                 filled = {self._left + position for position, cell in enumerate(row) if cell != ""}
@@ -175,7 +174,6 @@ def _with_units(
 
 
 def _fill_merged_cells(rows: Iterator[list[object]], merged: dict[int, list[range]]) -> Iterator[list[object]]:
-    """Yield the rows, with the value of a merged cell in each row that continues it."""
     starts = defaultdict(list)
     for position, ranges in merged.items():
         for continued in ranges:
@@ -190,7 +188,6 @@ def _fill_merged_cells(rows: Iterator[list[object]], merged: dict[int, list[rang
 
 
 def _too_many_cells_error(path: Path) -> TableError:
-    """Build the `TableError` for a workbook that declares more than `MAX_CELLS` cells."""
     return TableError(
         f"{path.name} has more than {MAX_CELLS} cells, according to its own description",
         code="FL-DATA-SIZE",

@@ -137,7 +137,6 @@ def _parse_xml(
     end: Callable[[str], None] | None = None,
     text: Callable[[str], None] | None = None,
 ) -> None:
-    """Stream an XML file through expat, with handlers for start tags, end tags and text."""
     parser = expat.ParserCreate()
     parser.buffer_text = True
     parser.StartElementHandler, parser.EndElementHandler, parser.CharacterDataHandler = start, end, text
@@ -171,12 +170,10 @@ def _xlsx_appearances(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipI
 
 
 def _local_name(name: str) -> str:
-    """Return an XML name without its namespace prefix."""
     return name.rpartition(":")[2]
 
 
 def _units_of_styles(elements: list[tuple[str, Attributes]]) -> dict[str, str]:
-    """Map the index of each .xlsx cell style to the unit that its number format shows, if it shows one."""
     formats, styles, section = dict(_PERCENT_FORMATS), [], ""
     for tag, attributes in elements:
         section = tag if tag in ("numFmts", "cellStyleXfs", "cellXfs", "dxfs") else section
@@ -251,7 +248,6 @@ class _XlsxSheet:
                 self._handle_start_tag(tag.decode(), dict(_ATTRIBUTE.findall(attributes.decode(errors="replace"))))
 
     def _record_cell_style(self, row: int, column: int, style: str) -> None:
-        """Record the unit that a cell's style shows, and whether the style strikes the cell out."""
         if unit := self._units.get(style):
             self._sheet.units[column, unit].append(row)
         if style in self._struck:
@@ -289,7 +285,6 @@ def _whole_rows(file: IO[bytes]) -> Iterator[bytes]:
 
 @lru_cache(_MAX_COLUMNS)
 def _column_index(letters: str) -> int:
-    """Return the index of a column, 0 for A."""
     number = 0
     for letter in letters:
         number = number * 26 + ord(letter) - 64
@@ -443,5 +438,4 @@ def _xls_sheet_appearance(stream: bytes, start: int, units: Mapping[int, str], s
 
 @lru_cache(512)
 def _uint16_struct(count: int) -> struct.Struct:
-    """Return a `Struct` that unpacks `count` little-endian unsigned 16-bit integers."""
     return struct.Struct(f"<{count}H")

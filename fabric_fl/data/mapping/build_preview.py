@@ -183,14 +183,12 @@ class _PreviewBuilder:
         return known_ends
 
     def _settled_columns(self, said: ReadingOptions) -> set[str]:
-        """Return the names of the columns that the owner has mapped or marked as absent."""
         return {
             *said.absent,
             *(column_of(meaning) for each in self._chosen.values() for meaning in mapping_targets(each)),
         }
 
     def _propose_matches(self, said: ReadingOptions, known: Mapping[str, EarlierMapping]) -> dict[str, Match]:
-        """Propose a header of the table for each column of the schema that is not mapped yet."""
         settled = {*self._settled_columns(said), *self._ends}
         taken = {*self._chosen, *(header for ends in self._ends.values() for header in ends.values())}
         free = [column for header, column in self._own.items() if header not in taken]
@@ -209,7 +207,6 @@ class _PreviewBuilder:
         }
 
     def _is_mapped(self, column: Column) -> bool:
-        """Return whether a column of the schema is mapped to a header of the table, or computed from its dates."""
         return column.name in self._headers or column.name in self._ends
 
     def _blocking_question(self, error: OpenQuestionError) -> OpenQuestion:
@@ -332,7 +329,6 @@ class _PreviewBuilder:
         return counted
 
     def _too_few_records_problem(self, complete: int) -> OpenQuestion:
-        """Return the message that the table has too few complete records for the organisation to take part."""
         text = f"{complete} records are complete, and an organisation needs {self._schema.least} to take part"
         absent = ", ".join(f"“{name}”" for name in self._reading.absent)
         why = f"Your table has no {absent}. " * bool(absent) + "Choose another file."
@@ -361,7 +357,6 @@ class _PreviewBuilder:
 
 
 def _deduplicate_cell_problems(problems: Sequence[Problem]) -> list[Problem]:
-    """Return the problems, keeping only the first of those about the same invalid value in the same column."""
     first: dict[object, Problem] = {}
     for problem in problems:
         first.setdefault((problem.column, word_of(problem.shown)) if problem.kind == CELL else problem, problem)

@@ -709,7 +709,6 @@ def _with_currency_behind(counts: Counter[object]) -> Counter[object]:
 
 
 def _strip_lab_flag(word: str) -> str:
-    """Remove a laboratory's high or low flag from a number, as in "5.6 h"; return any other text unchanged."""
     return number if (number := without_flag(word)) != word and is_number(number) else word
 
 
@@ -736,7 +735,6 @@ def _unit_in_cells(words: Counter[str]) -> str:
 
 
 def _column_index(found: _TableProfile, target: str) -> int:
-    """Return the index of the column with the header `target`."""
     for index, (name, column) in enumerate(zip(found.names, found.cells, strict=True)):
         if heading(target) in map(heading, (name, column.header, without_unit(column.header))):
             return index
@@ -784,7 +782,6 @@ def _quantile(values: Counter[Q], share: float) -> Q:
 
 
 def _fits_plausible_range(numbers: Numbers, known: Plausible, unit: str | None) -> bool:
-    """Return whether at least 95% of the numbers, taken to be in `unit`, are in a measurement's plausible range."""
     factor = Fraction(ratio(known.units.get(unit or "", "1")))
     zero = Fraction(known.zeros.get(unit or "", "0"))
     low, high = Fraction(known.low) / factor + zero, Fraction(known.high) / factor + zero

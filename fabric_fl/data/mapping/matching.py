@@ -150,7 +150,6 @@ def matches(
 
 
 def _pairs_with_unique_word(columns: Sequence[Column], own: Sequence[ColumnSample]) -> set[tuple[str, str]]:
-    """Return the pairs (schema column, table header) that share a word which no other column or header contains."""
     named = _columns_by_word((column.name, _header_words(column.name)) for column in columns)
     headed = _columns_by_word((each.header, _header_words(each.header)) for each in own)
     both = [(named[word], headed[word]) for word in named.keys() & headed.keys()]

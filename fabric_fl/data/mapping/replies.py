@@ -152,7 +152,6 @@ def _values_as_lists(given: Mapping[str, str | Sequence[str]]) -> dict[str, list
 
 
 def _decode_string_list(value: str) -> list[str]:
-    """Decode a form value that is a JSON list of strings; return an empty list for any other value."""
     with suppress(ValueError):
         if isinstance(texts := json.loads(value), list) and all(isinstance(text, str) for text in texts):
             return texts
@@ -160,7 +159,6 @@ def _decode_string_list(value: str) -> list[str]:
 
 
 def _require_string_list(value: str, *counts: int) -> list[str]:
-    """Decode a form value that is a JSON list of strings, and reject it unless its length is one of `counts`."""
     if len(texts := _decode_string_list(value)) not in counts:
         raise FabricFLError("this form does not come from this page", code="FL-PAGE", remedy="Reload the page.")
     return texts

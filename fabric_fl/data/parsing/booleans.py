@@ -145,5 +145,4 @@ class Meanings:
         )
 
     def _format_cli_option(self, option: str, word: str = "WORD") -> str:
-        """Return a shell-quoted command-line option that names a value of this column, such as `--yes died=1`."""
         return shlex.join((option, f"{self.name}={word}"))

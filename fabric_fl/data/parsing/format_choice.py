@@ -95,7 +95,6 @@ class FormatChoice:
 
 
 def _ambiguity_error(column: str, question: str, row: int = 0) -> TableError:
-    """Build the error that asks a table's owner which decimal mark, or which order of day and month, it uses."""
     where = f"row {row}, {column}" if row else column
     open_, answers = {
         DECIMAL: ("is the decimal mark a point or a comma?", "point or comma"),
@@ -107,5 +106,4 @@ def _ambiguity_error(column: str, question: str, row: int = 0) -> TableError:
 
 
 def _have_equal_values(one: ColumnCandidate, other: ColumnCandidate) -> bool:
-    """Return whether two candidate parses of a column gave the same values."""
     return all(a is b or np.array_equal(a, b) for a, b in zip(one.parts, other.parts, strict=True))

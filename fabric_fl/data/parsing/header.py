@@ -386,7 +386,6 @@ def _joined_names(top: Row, bottom: Row, records: Sequence[Row]) -> list[str] | 
 
 
 def _cell_as_header_name(cell: object) -> str:
-    """Return a cell's text with its whitespace collapsed; "" if the cell is empty."""
     return " ".join(str(cell).split()) if word_of(cell) else ""
 
 

@@ -533,7 +533,6 @@ def _match_number(word: str, mark: str) -> re.Match[str] | None:
 
 
 def _decimal_from_match(parts: re.Match[str]) -> Decimal:
-    """Build a `Decimal` from the sign, digits, decimals and exponent that the number regex has matched."""
     digits = re.sub(r"[^0-9]", "", parts["grouped"] or parts["whole"] or "0")
     return Decimal(f"{parts['sign']}{digits}.{parts['decimals'] or '0'}{parts['power'] or ''}")
 

@@ -163,7 +163,6 @@ def without_limits(cells: Sequence[object], comparisons: Sequence[object]) -> li
 
 
 def _make_negative(cell: object) -> object:
-    """Return a positive numeric cell (text, number or `Quantity`) negated, and any other cell unchanged."""
     if isinstance(cell, str):
         amount = split_currency(word_of(cell).removeprefix("'"))[0]
         is_positive = re.search("[1-9]", amount) and not amount.startswith(("-", "(")) and not amount.endswith("-")
@@ -174,7 +173,6 @@ def _make_negative(cell: object) -> object:
 
 
 def _column_is_mostly_numeric(records: Sequence[Row], position: int) -> bool:
-    """Return whether more than half of the non-missing cells in the column at `position` are numbers."""
     words = [word for row in records if position < len(row) and (word := word_of(row[position])) not in NOTHING]
     return sum(map(is_number, words)) * 2 > sum(map(bool, words))
 

@@ -144,7 +144,6 @@ class RowSplitter:
 
 
 def _is_large_text_file(layout: Layout) -> bool:
-    """Return whether the table is a text file large enough to be worth parsing with polars."""
     return layout.text is not None and layout.text.size >= _TYPED_BYTES
 
 

@@ -202,6 +202,5 @@ def unit_in(header: str, units: Iterable[str]) -> tuple[str | None, str | None]:
 
 
 def _strip_leading_in(text: str) -> str:
-    """Remove a leading "in", in any known language, from a unit's text: "in months" gives "months"."""
     first, _, rest = text.strip().partition(" ")
     return rest.strip() if rest and first.lower() in _IN else text.strip()

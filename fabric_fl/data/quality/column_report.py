@@ -94,7 +94,6 @@ class ColumnReport:
     def _ineffective_option_warnings(
         self, parser: ColumnParser, column: Number, candidate: ColumnCandidate
     ) -> Iterator[str]:
-        """Yield a warning for each of the user's options, such as `--unit`, that has no effect on a column."""
         unit = self.options.units.get(column.name)
         if parser.named is not None and unit not in (None, parser.named):
             option = f"--unit {column.name}={unit}"

@@ -152,7 +152,6 @@ class RowGrain:
             self._backwards += compress(numbers.tolist(), map(_stops_before_start, starts, stops))
 
     def _detect_count_and_period_columns(self, records: Sequence[Row]) -> None:
-        """Find, from the first records, a column of frequencies and the start and stop columns of time periods."""
         self._count = count_column(self._row, records, self._answers.get(ROWS))
         if ROWS not in self._answers and self._count is not None and self._read.get(self._count) == self._schema.target:
             self._count = None  # This column is the outcome, not a frequency.
@@ -270,12 +269,10 @@ class RowGrain:
         return table
 
     def _count_distinct_ids(self, table: Table) -> int:
-        """Return the number of distinct patient or machine IDs, also if they are in a column outside the schema."""
         return len(self._unnamed.counts) if self._unnamed is not None else self._count_subjects(table)
 
 
 def _row_hashes(rows: RowBlock, count: int) -> Indices:
-    """Return Python's `hash` of each of the `count` rows, to detect duplicate rows."""
     try:
         return np.fromiter(map(hash, rows.rows()), np.int64, count)
     except TypeError:  # a DataFrame may hold lists
@@ -294,7 +291,6 @@ def _has_repeated_run(firsts: Indices, is_repeated: Mask) -> bool:
 
 
 def _stops_before_start(start: object, stop: object) -> bool:
-    """Return whether a period's start and stop cells are both numbers, and the stop is before the start."""
     first, last = (number_in(word_of(cell).replace(COMMA, POINT), POINT) for cell in (start, stop))
     return first is not None and last is not None and last < first
 

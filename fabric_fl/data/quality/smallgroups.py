@@ -59,7 +59,6 @@ def small_groups(
 
 
 def _level_names(column: Column) -> list[str]:
-    """Return the names of a categorical column's levels, "no" and "yes" for a yes-no column, or else nothing."""
     if isinstance(column, Category):
         return [level.name for level in column.levels]
     return ["no", "yes"] if isinstance(column, YesNo) else []

@@ -65,7 +65,6 @@ class DivergenceCheck:
         return self._judged[round_.number]
 
     def _holdout_loss(self, round_: Round, file: BlobFile) -> float:
-        """Return a model's loss on this organisation's held-out records; infinity if it is NaN."""
         if file.digest in self._losses:
             return self._losses[file.digest]
         context = self._context
@@ -74,7 +73,6 @@ class DivergenceCheck:
         return math.inf if math.isnan(loss) else loss
 
     def _cancel_after_repeated_divergence(self, number: int) -> None:
-        """Ask the ledger to cancel the task if the last `_MAX_DIVERGED_ROUNDS` rounds have all diverged."""
         if not all(self._judged.get(earlier) for earlier in range(number - _MAX_DIVERGED_ROUNDS + 1, number + 1)):
             return
         try:

@@ -135,7 +135,6 @@ class MaskedRole:
         return int(number(context.training, {record.task: record.number for record in own}))
 
     def _require_table_not_older(self, joined: Masking) -> None:
-        """Raise DataError if the organisation's table is an older version than the one with which it joined."""
         if joined.number > 1 and self._table_version() < joined.number:
             raise DataError(
                 f"your table no longer has the new patients with which you have joined {joined.task}",
@@ -471,7 +470,6 @@ class MaskedRole:
         return None if blob is None else _EarlierUpdate(number, entry.opened, blob)
 
     def _read_own_update(self, number: int, digest: str, size: int, validators: Iterable[str]) -> MaskedBlob | None:
-        """Read this organisation's masked update of a round from the journal or a store; None if it is in neither."""
         path = own_update(self._context, number, digest, size, validators)
         return None if path is None else decode_masked(path.read_bytes())
 

@@ -96,7 +96,6 @@ class ModelPublisher:
         return Priority.SPARE if set(task.validators) <= set(record.attested_by) else Priority.MISSED
 
     def _committed_model(self, number: int) -> Model | None:
-        """Return the model that a round committed; None if the round was aborted."""
         round_ = self._context.ledger.round(self._context.task.id, number)
         return self._context.models.record(round_.j) if round_.status == COMMITTED else None
 

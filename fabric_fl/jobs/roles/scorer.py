@@ -144,7 +144,6 @@ class Scorer:
         return rounded_metrics(metrics, self._holdout_examples(round_), exact)
 
     def _holdout_examples(self, round_: Round) -> int | None:
-        """Return the number of held-out examples; None if the trainer does not report it."""
         count = abilities(self._context.trainer).holdout_examples
         if self._examples is None and count is not None:
             self._examples = count(self._context.training, self._context.models.read(round_.j - 1))

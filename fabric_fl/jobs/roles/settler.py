@@ -95,7 +95,6 @@ class SettlerRole:
         return True
 
     def _are_all_scores_revealed(self, unsettled: Unsettled) -> bool:
-        """Return whether all validators that attested the committed result have revealed their scores."""
         round_ = unsettled.round
         committed = self._context.models.record(round_.j).result
         return all(

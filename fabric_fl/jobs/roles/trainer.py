@@ -163,7 +163,6 @@ class TrainerRole:
             raise self._custom.fault
 
     def _is_update_ready(self, round_: Round) -> bool:
-        """Return whether this round's update is saved, or the `Trainer` object can supply it without blocking."""
         if self._context.journal.update(round_.number) is not None:
             return True
         return self._is_trainer_ready(round_.j - 1, self._context.seeds.training(round_.j, round_.number))
@@ -266,7 +265,6 @@ class TrainerRole:
         return True
 
     def _check_trainer_once(self, model: ModelBlob) -> None:
-        """Check, on the first call only, that the trainer and its data suit the task and this model."""
         if not self._checked:
             self._require_algorithm_and_noise_support()
             self._context.trainer.check(self._context.training, model)

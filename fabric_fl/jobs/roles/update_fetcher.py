@@ -145,7 +145,6 @@ class UpdateFetcher:
         return coming
 
     def _fetch(self, update: UpdateInput, sources: Iterable[str]) -> UpdateInput | None:
-        """Fetch and verify an update, and return it with its local path; None if no store supplies it."""
         try:
             return self._with_verified_path(update, self._reader.fetch(update.digest, update.size, sources))
         except BlobUnavailableError:
@@ -178,5 +177,4 @@ class UpdateFetcher:
         return self._with_verified_path(update, place)
 
     def _with_verified_path(self, update: UpdateInput, path: Path) -> UpdateInput:
-        """Return the update's description with `path` as its file, marked as verified to avoid hashing it again."""
         return replace(update, path=path, copy=None, verified=self._reader.verified(update.digest))

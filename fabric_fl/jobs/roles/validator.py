@@ -283,7 +283,6 @@ class ValidatorRole:
         return self._commit_or_vote(status, computation)
 
     def _has_too_few_updates(self, round_: Round, result: AggregationResult) -> bool:
-        """Return whether the result includes too few updates for the contract to accept its attestation."""
         weighed = self._context.task.aggregation.weighed(result.included, result.refused)
         return not result.included or weighed < round_.min_updates
 
@@ -503,7 +502,6 @@ class ValidatorRole:
         return (organisations.index(me) - number) % count if me in organisations else count
 
     def _vote(self, status: TaskStatus, kind: str, refused: Mapping[str, str] | None = None) -> bool:
-        """Vote on the ledger to close or abort the round; return False if this validator has already cast that vote."""
         round_ = status.round
         if self._context.msp_id in _voters(status, kind):
             return False

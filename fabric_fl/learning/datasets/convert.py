@@ -41,7 +41,6 @@ def array_of(values: Any, what: str) -> Array:
 
 
 def _stack_columns(columns: Mapping[str, Array], length: int, what: str) -> Array:
-    """Stack named columns into a matrix; raise DataError for columns with text, missing values or infinity."""
     converted = {name: _as_numeric_column(column) for name, column in columns.items()}
     _reject_columns(what, "no numbers", [name for name, column in converted.items() if column is None], "FL-DATA-TYPE")
     numbers = {name: column for name, column in converted.items() if column is not None}
@@ -51,7 +50,6 @@ def _stack_columns(columns: Mapping[str, Array], length: int, what: str) -> Arra
 
 
 def _is_data_frame(values: Any) -> bool:
-    """Return whether `values` looks like a pandas or polars DataFrame, without importing either library."""
     return hasattr(values, "columns") and hasattr(values, "dtypes")
 
 

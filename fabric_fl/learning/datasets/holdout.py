@@ -92,7 +92,6 @@ class HoldoutMemory:
         return np.asarray(held | known)
 
     def _write_private_file(self, file: Path, content: bytes) -> None:
-        """Write a file atomically and durably, readable only by its owner, creating the private folder if necessary."""
         self._private.mkdir(parents=True, exist_ok=True, mode=0o700)
         write_atomically(file, content, mode=PRIVATE, durable=True)
 

@@ -21,7 +21,6 @@ def open_packed(data: Any) -> Any:
 
 
 def _open_packed_arrays(folder: Path) -> Examples:
-    """Open the arrays in a folder written by `fabric-fl data pack` as `Examples`; raise DataError if that fails."""
     try:
         arrays = open_arrays(folder)
     except TableError as error:

@@ -231,7 +231,6 @@ def _with_records_randomised(read: RecordHashes, forgotten: Mask) -> RecordHashe
 
 
 def _save_past_analysis(file: Path, earlier: PastAnalysis) -> None:
-    """Write an analysis's record hashes and metadata to an .npz file, for comparing later analyses with it."""
     read = earlier.read
     about: dict[str, Any] = {"v": 1, "task": earlier.task, "least": earlier.least, "columns": list(read.columns)}
     arrays = {_HASHES: np.stack([read.people, *read.columns.values()])}
@@ -251,7 +250,6 @@ def _save_table(file: Path, table: Table) -> None:
 
 
 def _load_table(file: Path) -> Table:
-    """Read the copy of an analysis's input table, with its schema, from an .npz archive."""
     about, arrays = _read_npz_with_metadata(file)
     schema = DataSpec.from_text(about["terms"]).schema
     values = {name: arrays[str(place)] for place, name in enumerate(about["columns"])}
@@ -259,7 +257,6 @@ def _load_table(file: Path) -> Table:
 
 
 def _load_past_analysis(file: Path) -> PastAnalysis:
-    """Read an earlier analysis's record hashes and metadata from the .npz file that `_save_past_analysis` wrote."""
     about, arrays = _read_npz_with_metadata(file)
     people, *columns = arrays[_HASHES]
     return PastAnalysis(
@@ -273,7 +270,6 @@ def _load_past_analysis(file: Path) -> PastAnalysis:
 
 
 def _write_npz_with_metadata(file: Path, about: Mapping[str, Any], arrays: Mapping[str, Array]) -> None:
-    """Write named arrays and the JSON metadata `about` atomically to an .npz file that only its owner can read."""
     content = io.BytesIO()
     everything: dict[str, Any] = {_ABOUT: np.array(json.dumps(about)), **arrays}
     np.savez(content, **everything)
@@ -281,7 +277,6 @@ def _write_npz_with_metadata(file: Path, about: Mapping[str, Any], arrays: Mappi
 
 
 def _read_npz_with_metadata(file: Path) -> tuple[dict[str, Any], dict[str, Array]]:
-    """Return the JSON metadata and the arrays of an .npz file; raise DataError if it cannot be read."""
     try:
         with np.load(file, allow_pickle=False) as content:
             arrays = {name: content[name] for name in content.files}

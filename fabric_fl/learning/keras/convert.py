@@ -173,7 +173,6 @@ def _to_keras_2(value: Any) -> Any:
 
 
 def _model_to_keras_2(name: str, config: dict[str, Any]) -> dict[str, Any]:
-    """Convert the configuration of a Sequential or functional model from Keras 3 to Keras 2.14."""
     kept = {"name": config["name"], "layers": _to_keras_2(config["layers"])}
     if name == "Sequential":
         return kept
@@ -234,7 +233,6 @@ def _to_keras_3(value: Any) -> Any:
 
 
 def _node_to_keras_3(node: list[Any]) -> dict[str, Any]:
-    """Convert one of a layer's inbound nodes from Keras 2.14 to Keras 3, with placeholders for the shapes."""
 
     def tensor(place: Any) -> Any:
         if not (isinstance(place, list) and len(place) == 3 and isinstance(place[0], str)):
@@ -289,7 +287,6 @@ def _calls_of_models(config: Mapping[str, Any]) -> list[list[Any]]:
 
 
 def _class_and_config(value: dict[str, Any]) -> tuple[Any, Any]:
-    """Return the `class_name` and `config` of a serialised Keras object; None for each that the dict lacks."""
     return value.get("class_name"), value.get("config")
 
 
@@ -308,7 +305,6 @@ def _drop_unknown_settings(
 
 
 def _unsupported_error(layer: str, what: str, library: str) -> ModelError:
-    """Return the error for a layer's setting that one of the two Keras versions does not support."""
     return ModelError(
         f"the model's layer {layer} has {what}, which {library} does not know",
         code="FL-MODEL-OPTION",

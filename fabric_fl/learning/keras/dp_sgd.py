@@ -88,7 +88,6 @@ class KerasDPSGD:
         return lambda *examples: [np.asarray(rows) for rows in gradients(*self._variable_values(), *examples)]
 
     def _torch_gradient_function(self) -> Callable[..., list[Array]]:
-        """Return a function that computes per-example gradients with PyTorch's `vmap`."""
         torch = import_module("torch")
         gradients = torch.func.vmap(torch.func.grad(self._single_example_loss), in_dims=(None, None, 0, 0, 0))
 
@@ -101,7 +100,6 @@ class KerasDPSGD:
         return rows
 
     def _variable_values(self) -> tuple[list[Any], list[Any]]:
-        """Return the current values of the model's trainable and of its non-trainable variables."""
         network = self._network
         return [item.value for item in network.trainable_variables], [
             item.value for item in network.non_trainable_variables

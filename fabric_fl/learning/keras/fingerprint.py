@@ -95,7 +95,6 @@ def distance_between(architecture: str, first: Any, second: Any) -> float:
 
 
 def _parse_fingerprint(said: Any) -> tuple[str, Probe]:
-    """Validate the fingerprint in another member's task; return its Keras version and reference outputs."""
     try:
         library, answers = str(said["library"]), tuple(map(float, said["answers"]))
     except (TypeError, KeyError, ValueError) as error:
@@ -118,7 +117,6 @@ def _probe_outputs(described: Mapping[str, Any], model: Any) -> Array | None:
 
 
 def _outputs_or_none(model: Any, inputs: Array) -> Array | None:
-    """Return a Keras model's outputs in inference mode as an array; None if calling it raises an exception."""
     try:
         outputs = model(inputs, training=False)
     except Exception as error:  # noqa: BLE001  # whatever a layer raises, for instance of an image that is too small
@@ -162,7 +160,6 @@ def _fixed_weight(variable: Any, place: int) -> Array:
 
 
 def _library(model: Any) -> str:
-    """Return the version of Keras that a model was built with, as text such as "Keras 3.9.0"."""
     return f"Keras {package_of(model).__version__}"
 
 

@@ -40,7 +40,6 @@ def require_keras_3() -> None:
 
 
 def _installed_keras_version() -> str:
-    """Return the version of the installed `keras` package, without importing it; "" if it is not installed."""
     try:
         return version("keras")
     except PackageNotFoundError:
@@ -102,7 +101,6 @@ def hard_sigmoid_2(x: Any) -> Any:
 
 
 def _layers(model: Any) -> Iterator[Any]:
-    """Yield the layers of a model and of the models inside it."""
     for layer in model.layers:
         yield layer
         if hasattr(layer, "layers"):

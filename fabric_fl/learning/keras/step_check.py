@@ -202,7 +202,6 @@ def _keras_step_function(model: Any, loss: Any, name: str) -> Callable[[Sequence
 
 
 def _task_step_function(rebuilt: Any, described: ModelDescription) -> Callable[[Sequence[Array]], object]:
-    """Return a function that takes one plain SGD step on a batch, in the way that the task's trainers do."""
     if hasattr(package_of(rebuilt), "ops"):
         return _keras_step_function(rebuilt, described.loss, described.loss)
     tf = tensorflow()

@@ -200,7 +200,6 @@ class KerasTrainer(BaseTrainer):
                 network.train_on_batch(*(part[batch] for part in arrays))
 
     def _training_arrays(self, max_examples: int | None) -> dict[str, tuple[Array, ...]]:
-        """Return each local client's training examples as arrays in the model's shapes and types, by client name."""
         assert self._interface is not None
         fitting = self._data.fit(self._interface.input_shape, max_examples)
         return {name: self._interface.prepare(examples) for name, examples in fitting.items()}

@@ -203,7 +203,6 @@ class _Network:
         self._named.append((f"{name}/bias", np.zeros(kernel[-1], np.float32)))
 
     def _add_layer_config(self, name: str, kind: str, about: dict[str, Any]) -> str:
-        """Append a layer's Keras configuration under a unique name, and return that name."""
         count = self._counts.get(name, 0)
         self._counts[name] = count + 1
         name = f"{name}_{count}" if count else name
@@ -218,7 +217,6 @@ def _serialised_keras_object(module: str, kind: str, config: dict[str, Any]) -> 
 
 
 def _require_in_range(**numbers: tuple[int, int]) -> None:
-    """Raise ModelError unless each `name=(number, minimum)` has a number from that minimum to `MAX_UNITS`."""
     for name, (number, least) in numbers.items():
         if not least <= number <= MAX_UNITS:
             message = f"{name} must be between {least} and {MAX_UNITS}, not {number}"

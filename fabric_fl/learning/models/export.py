@@ -195,7 +195,6 @@ def require_keras(task: Task) -> None:
 
 
 def _initial_server_state(task: Task, model: ModelBlob) -> dict[str, Tensors]:
-    """Return the server optimizer's state before the first round, as tensors by name, such as the moment `m`."""
     step = server_step(task.server.to_json())
     started = {name: step.init(array.astype(np.float64)) for name, array in model.tensors.items()}
     return {slot: Tensors({name: blocks[slot] for name, blocks in started.items()}) for slot in step.slots}

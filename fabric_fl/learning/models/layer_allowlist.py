@@ -98,7 +98,6 @@ def check_architecture(text: str, *, own: bool = False) -> dict[str, Any]:
 
 
 def _parse_and_check_architecture(text: str) -> dict[str, Any]:
-    """Parse a Keras architecture's JSON; raise ModelError if it is too long, invalid or not wholly on the allowlist."""
     if len(text.encode()) > MAX_TEXT_BYTES:
         raise _unsafe_model_error(f"its text is longer than {MAX_TEXT_BYTES} bytes", "Build a model of fewer layers.")
     try:

@@ -49,7 +49,6 @@ def save_program_state(folder: Path, task: Task, number: int, model: ModelBlob, 
 
 
 def _require_new_or_empty_folder(folder: Path) -> None:
-    """Raise LearningError if the export's destination exists and is not an empty folder."""
     if folder.exists() and not (folder.is_dir() and not any(folder.iterdir())):
         raise LearningError(
             f"{folder} already exists and is not an empty folder",

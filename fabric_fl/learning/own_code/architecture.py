@@ -92,7 +92,6 @@ class Architecture:
 
 
 def _parse_type(name: Any) -> np.dtype[Any]:
-    """Return numpy's type of this name; raise ValueError unless it is one of real numbers."""
     dtype: np.dtype[Any] = np.dtype(name)
     if dtype.kind not in "biuf":
         raise ValueError(f"an array has the type {dtype}")
@@ -100,7 +99,6 @@ def _parse_type(name: Any) -> np.dtype[Any]:
 
 
 def _parse_unsent_array(fields: Any) -> Unsent:
-    """Parse and validate the JSON description of a model's array that is not sent in updates."""
     dtype, values, tied_to = _parse_type(fields["dtype"]), fields["values"], fields["tied_to"]
     if values is not None:
         values = np.array(values, dtype).tolist()

@@ -204,7 +204,6 @@ class OwnCodeTrainer(ABC):
             )
 
     def _no_holdout_error(self) -> DataError:
-        """Return the DataError for an organisation that has no held-out data or no `evaluate` function."""
         return DataError(
             f"{self.site.name} has nothing to evaluate models with",
             code="FL-DATA-HOLDOUT",

@@ -118,7 +118,6 @@ class ClientTrainer(OwnCodeTrainer):
         return parts
 
     def _evaluate(self, task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
-        """Call the client's `evaluate` and return its loss and metrics; None if it has no held-out examples."""
         if not hasattr(self._client, "evaluate"):
             return None
         loss, count, metrics = self._call_client_method("evaluate", self.module(task, model), task, "loss")

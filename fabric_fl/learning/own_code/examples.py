@@ -89,12 +89,10 @@ def _shared_example_counts(group: Any) -> list[int]:
 
 
 def _non_scalar_elements(group: Any) -> list[Any]:
-    """Return the elements of a tuple or list, or the values of a dict, omitting scalars and None."""
     return [part for part in (group.values() if isinstance(group, Mapping) else group) if not _is_scalar(part)]
 
 
 def _count_tf_dataset(dataset: Any) -> list[int]:
-    """Count a `tf.data.Dataset` by reading it once."""
     tf = sys.modules["tensorflow"]
     if dataset.cardinality() == tf.data.INFINITE_CARDINALITY:
         return []
@@ -124,7 +122,6 @@ def _columns(data: Any, count: int) -> Iterator[Any]:
 
 
 def _example_bytes_in_chunks(columns: list[Any], count: int) -> Iterator[tuple[Array, Array]]:
-    """Yield the bytes of each example's features and of its label, some examples at a time."""
     for start in range(0, count, _ROWS):
         rows = np.arange(start, min(count, start + _ROWS))
         *features, labels = (
@@ -181,7 +178,6 @@ def _library_of_data(data: Any) -> ModelLibrary:
 
 
 def _cannot_split_error(data: Any) -> DataError:
-    """Return the error for data of a type from which no held-out fraction can be split off."""
     return DataError(
         f"a share cannot be held out of this {type(data).__name__.strip('_')}",
         code="FL-DATA-HOLDOUT",

@@ -145,7 +145,6 @@ class FitTrainer(OwnCodeTrainer):
 
     @cached_property
     def _held_out_count(self) -> int | None:
-        """The number of held-out examples, counted once; None if they cannot be counted."""
         with seeded(0):
             return count_examples(self._holdout)
 
@@ -171,7 +170,6 @@ class FitTrainer(OwnCodeTrainer):
         return first, weights.hand_over(), count
 
     def _load(self, weights: Weights, model: ModelBlob) -> list[Array]:
-        """Give the user's model the weights of a global model, and return these."""
         values = values_of(model)
         weights.load(values, self._architecture.integers)
         return values
@@ -197,7 +195,6 @@ class FitTrainer(OwnCodeTrainer):
         )
 
     def _call_fit(self, model: Any, job: Job) -> object:
-        """Call the user's `fit`, and warn once if a fraction is held out but `fit` did not read `job.data`."""
         assert self._fit is not None  # `check` ensures this.
         job, read = track_reads(job)
         with self.site.calling("fit"):
@@ -234,7 +231,6 @@ class FitTrainer(OwnCodeTrainer):
         return self._weights
 
     def _build_user_weights(self, model: ModelBlob, own: Any = None) -> Weights:
-        """Wrap the user's model, building it if necessary, and order and check its weights against the task's."""
         with seeded(0):
             if own is None:
                 with self.site.calling("model"):

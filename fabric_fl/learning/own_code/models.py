@@ -170,7 +170,6 @@ def _portable_patterns(weights: Weights, given: dict[str, Patterns]) -> dict[str
 
 
 def _require_sendable(name: str, array: Array) -> None:
-    """Raise ModelError unless float32 can hold an array's values."""
     if array.dtype.kind != "f" and array.size and max(int(array.max()), -int(array.min())) > _EXACT:
         message = f"{name} holds integers above {_EXACT:,}, which cannot be sent exactly"
         raise ModelError(message, code="FL-MODEL-SHAPE", remedy="Leave it out of `send`.")

@@ -62,6 +62,5 @@ def declaring_key(private: Path) -> bytes:
 
 
 def _read_or_create_key(file: Path) -> bytes:
-    """Return the secret key in a hex file, first creating the file with a random key if it does not exist."""
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     return bytes.fromhex(read_or_create_secret(file, lambda: secrets.token_hex(_BYTES).encode()).decode())

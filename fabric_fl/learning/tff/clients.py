@@ -147,7 +147,6 @@ class Clients:
             )
 
     def _training_or_holdout_part(self, share: HoldoutFraction, *, is_held_out: bool) -> Clients:
-        """Return a copy of these clients that keeps only the held-out examples, or only those for training."""
         side = copy(self)
         side._share, side._is_held_out, side._names, side._read = share, is_held_out, list(self._names), {}
         side._class_weight = None if is_held_out else self._class_weight
@@ -205,7 +204,6 @@ def is_client_data(data: Any) -> bool:
 
 
 def _by_client(data: Any) -> Mapping[Any, Any]:
-    """Return training data as a mapping from each local client's name to its data, whatever form they have."""
     if is_client_data(data):
         return {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
     if isinstance(data, list | tuple) and data and all(map(is_dataset, data)):

@@ -51,7 +51,6 @@ class Executor:
         self._task, self._model, self._spec = task, keras_model, tuple(spec)
 
     def _use_scratch_folder(self, folder: TrainingFolder) -> None:
-        """Use this temporary folder for the files that pass weights and data to TFF's executor; `close` deletes it."""
         self._folder = folder.path
         self._written.clear()
         self.close = weakref.finalize(self, folder.remove)

@@ -62,7 +62,6 @@ def execution() -> Iterator[None]:
 
 
 def _new_execution_context() -> Any:
-    """Create a TFF execution context that sends computations to the executor process, which is stopped at exit."""
     framework, environment = federated("core.framework"), federated("core.environments.tensorflow")
     atexit.register(_stop_executor_process)
     return framework.SyncExecutionContext(
@@ -160,7 +159,6 @@ def _start_executor_process() -> grpc.Channel:
 
 
 def _stop_executor_process() -> None:
-    """End the child process that runs TensorFlow Federated's executor, if one was started."""
     global _worker  # noqa: PLW0603
     if _worker is not None:
         child_process.end(_worker)

@@ -189,7 +189,6 @@ class InProcess:
         return totals
 
     def _assign_model_weights(self, weights: Sequence[Array]) -> None:
-        """Assign the given arrays to the Keras model's weight variables, in order."""
         tf = tensorflow()
         for variable, array in zip(self._weights, weights, strict=True):
             # The raw operation takes half as long as Keras's `assign`.
@@ -213,7 +212,6 @@ class InProcess:
 
 
 def _batches(x: Array, y: Array, size: int) -> Iterator[tuple[int, tuple[Any, Any]]]:
-    """Split features and labels into consecutive batches; yield (batch length, (features, labels)) as tensors."""
     tf = tensorflow()
     for start in range(0, len(x), size):
         features = x[start : start + size]

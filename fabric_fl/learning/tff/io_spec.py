@@ -148,12 +148,10 @@ def mask_of(outputs: Any) -> Any:
 
 
 def _shape_matches(shape: tuple[int, ...], wanted: Shape) -> bool:
-    """Return whether a shape equals the wanted one, in which None matches any length."""
     return len(shape) == len(wanted) and all(w in (None, s) for s, w in zip(shape, wanted, strict=True))
 
 
 def _cast_or_raise(values: Array, dtype: np.dtype[Any], name: str) -> npt.NDArray[Any]:
-    """Cast features, labels or weights to `dtype`; raise DataError if floats overflow or integers lose a fraction."""
     with np.errstate(over="ignore", invalid="ignore"):
         cast = values.astype(dtype, copy=False)
     if dtype.kind == "f" and not np.isfinite(cast).all():

@@ -127,7 +127,6 @@ def _with_constant_normalisations(architecture: str, model: Any) -> tuple[str, s
 
 
 def _rebuild_from_architecture(architecture: str, model: Any) -> Any:
-    """Rebuild a Keras model from its architecture JSON, as trainers will; warn and return None if that fails."""
     try:
         if not is_of_keras_3(json.loads(model.to_json())):
             return _keras_model_from_json(architecture)
@@ -165,7 +164,6 @@ def paired_weights(model: Any, rebuilt: Any) -> dict[str, tuple[Any, Any]]:
 
 
 def _weight_name(variable: Any) -> str:
-    """Return a Keras variable's full name: its `path` in Keras 3, and its `name` in Keras 2."""
     return str(getattr(variable, "path", variable.name))  # Keras 3 has paths
 
 
@@ -273,7 +271,6 @@ def as_tff_model(keras_model: Any, loss: str, input_spec: Any) -> Any:
 
 
 def _keras_model_from_json(architecture: str) -> Any:
-    """Build a `tf.keras` model from JSON; raise ModelError unless it has weights, one input and one output."""
     try:
         with quiet():
             model = tensorflow().keras.models.model_from_json(architecture)

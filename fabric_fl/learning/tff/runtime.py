@@ -182,7 +182,6 @@ def require_installed() -> None:
 
 
 def _tff_not_installed_error(why: str) -> LearningUnavailableError:
-    """Return the error that says why TensorFlow Federated counts as not installed, and how to install it."""
     return LearningUnavailableError(
         f"TensorFlow Federated is not installed here ({why}).",
         remedy=f"Install it in a separate environment: {install_command('tff')}",

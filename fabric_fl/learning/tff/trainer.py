@@ -299,7 +299,6 @@ class TFFTrainer(BaseTrainer):
         return prepared
 
     def _holdout_loss_and_predictions(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
-        """Return a model's mean loss on the held-out examples, its predictions for them, and their labels."""
         with self._lock:
             prepared = self._prepare(task, model)
             held_out = self._holdout_arrays(prepared)

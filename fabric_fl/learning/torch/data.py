@@ -234,7 +234,6 @@ class TorchData:
 
 
 def _is_map_style_dataset(data: Any) -> bool:
-    """Return whether `data` has a length and can be indexed by position, unlike an `IterableDataset` or a dict."""
     is_stream = isinstance(data, str | bytes | Mapping | torch.utils.data.IterableDataset)
     return not is_stream and hasattr(data, "__len__") and hasattr(data, "__getitem__")
 

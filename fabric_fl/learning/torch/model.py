@@ -536,7 +536,6 @@ def _trained_names(net: Any, recipe: Recipe) -> Iterator[str]:
 
 
 def _matches_trained_patterns(name: str, recipe: Recipe) -> bool:
-    """Return whether a parameter's name matches one of the task's `trained` patterns; True if there are none."""
     return any(fnmatchcase(_own_name(name), pattern) for pattern in recipe.trained or ("*",))
 
 

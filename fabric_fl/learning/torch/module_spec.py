@@ -197,7 +197,6 @@ def require_same_module(recipe: Recipe, frozen: str, outputs: Array) -> None:
 
 
 def _parse_input_shape(shape: Any) -> tuple[int, ...]:
-    """Return a model's input shape, a JSON list, as a tuple; raise ValueError if it is invalid or too large."""
     if not isinstance(shape, list) or not all(type(size) is int and 1 <= size <= 1 << 20 for size in shape):
         raise ValueError(f"its input has the shape {str(shape)[:80]}")
     if np.prod(shape, dtype=np.float64) > 1 << 28:

@@ -112,7 +112,6 @@ def _tensors_as_arrays(parts: Sequence[Any]) -> list[Array]:
 
 
 def _weights_after_training(parts: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
-    """Set the parameters to `start`, call `train`, and return their new values."""
     with torch.no_grad():
         for part, array in zip(parts, start, strict=True):
             part.copy_(torch.from_numpy(array))

@@ -500,7 +500,6 @@ def _keeping_unsent_weights(module: TaskModule) -> Iterator[None]:
 
 @contextmanager
 def _reporting_out_of_memory() -> Iterator[None]:
-    """Convert PyTorch's OutOfMemoryError in the `with` block to a TrainingError that suggests `accumulate`."""
     try:
         yield
     except torch.OutOfMemoryError as error:

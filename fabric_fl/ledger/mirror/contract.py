@@ -98,7 +98,6 @@ class MirrorContract:
         raise LedgerRefused("FL-FUNCTION-UNKNOWN", f"{name} cannot be submitted to a copy of the ledger")
 
     def _run_on_snapshot(self, reading: Snapshot, name: str, args: Sequence[str]) -> bytes:
-        """Run a contract function on a snapshot of the ledger copy, allowing for records from a newer contract."""
         try:
             try:
                 return dispatch(MirrorState(reading), self._caller, name, args).payload

@@ -171,7 +171,6 @@ class Mirror:
 
     @contextlib.contextmanager
     def _write_transaction(self) -> Iterator[sqlite3.Connection]:
-        """Yield an SQLite connection in a write transaction, which is committed unless the context raises."""
         connection = sqlite3.connect(self.path, isolation_level=None, timeout=30)
         try:
             connection.execute("PRAGMA journal_mode=WAL")
@@ -188,7 +187,6 @@ class ForeignBlock(ValueError):  # noqa: N818 -- what it is
 
 
 def _drop_and_recreate_tables(connection: sqlite3.Connection) -> None:
-    """Drop all tables of the SQLite ledger copy, and create empty ones with the current schema."""
     tables = connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
     for (name,) in tables:
         connection.execute(f'DROP TABLE "{name}"')

@@ -188,7 +188,6 @@ def _is_refusal(error: Exception) -> bool:
 
 
 def _log_calls(block: CopiedBlock) -> None:
-    """Log the caller and function of each contract call in a block."""
     for call in block.calls:
         about = {"task": call.task, "round": call.round, "function": call.function}
         _log.info(

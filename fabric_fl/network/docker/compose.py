@@ -131,20 +131,17 @@ class Compose:
         return self._found
 
     def _compose_arguments(self) -> list[str]:
-        """Return the `docker compose` arguments that select this network's project and file."""
         return ["compose", "--project-name", project(self._home), "--file", str(self._home.compose_file)]
 
     def _run_docker_compose(self, *arguments: str, seconds: float) -> str:
         return self._docker.run(*self._compose_arguments(), *arguments, seconds=seconds)
 
     def _container_ids(self) -> list[str]:
-        """Return the IDs of all of this network's Docker containers, including stopped ones."""
         return self._docker.run(
             "ps", "--all", "--quiet", "--no-trunc", "--filter", f"label={_PROJECT}={project(self._home)}"
         ).split()
 
     def _last_log_line(self, name: str) -> str:
-        """Return the last line of a container's log for an error message, or "it printed nothing"."""
         output = self._run_docker_compose(
             "logs", "--no-color", "--no-log-prefix", "--tail", "1", name, seconds=20
         ).strip()

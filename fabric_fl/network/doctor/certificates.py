@@ -39,7 +39,6 @@ def check_certificates(root: Path, now: datetime.datetime, renew: str = "`fabric
 
 
 def _read_pem_certificates(path: Path) -> list[x509.Certificate]:
-    """Return the X.509 certificates in a PEM file; an empty list if it has none or cannot be read."""
     try:
         content = path.read_bytes()
         return x509.load_pem_x509_certificates(content) if b"BEGIN CERTIFICATE" in content else []

@@ -97,7 +97,6 @@ def _check_contract_answers(profile: ConnectionProfile) -> tuple[Finding, ...]:
 
 
 def _check_endorsement(profile: ConnectionProfile) -> tuple[Finding, ...]:
-    """Return a finding if too few organisations endorse a test proposal."""
     with connect(profile) as gateway:
         contract = gateway.network(profile.participant.channel).contract(profile.participant.chaincode)
         try:

@@ -99,7 +99,6 @@ def check_endorsement(
 
 
 def _remedy_for(other: Organisation, answering: Collection[str]) -> str:
-    """Return advice for the operator when an organisation on another machine does not endorse transactions."""
     peer, doctor = f"peer0-{other.name}", f"ask {other.name} to run `fabric-fl doctor`"
     if peer not in answering:
         return f"{peer} does not answer: check the connection to {other.peers[0]}, and {doctor}."

@@ -142,7 +142,6 @@ def _check_stores(place: Home, plan: Plan) -> list[Finding]:
 
 
 def _local_participant_files(place: Home, plan: Plan) -> dict[Path, ParticipantFile]:
-    """Return the settings of each local organisation, by the path of its participant.json."""
     participants = {}
     for organisation in plan.members:
         folder = place.organisation(organisation.name)
@@ -187,7 +186,6 @@ def check_processes(place: Home, supervisor: Runner) -> list[Finding]:
 
 
 def _run_check(name: str, find: Callable[[], list[Finding]]) -> Check:
-    """Run one diagnostic function, and return its findings as a named `Check`."""
     findings = find()
     return Check(
         name,

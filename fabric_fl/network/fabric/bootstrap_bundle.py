@@ -112,7 +112,6 @@ def fingerprint(content: bytes) -> str:
 
 
 def _has_certificates(authority: Authority, topology: Topology, layout: Layout) -> bool:
-    """Return whether this machine has an organisation's MSP folder, CA certificate and orderer TLS certificates."""
     orderers = topology.orderers_of(authority.organisation)
     needed = [
         layout.ca_certificate(authority.name),
@@ -218,7 +217,6 @@ def store_certificates(part: Mapping[str, Any], topology: Topology, layout: Layo
 
 
 def _parse_pem_certificate(text: str, description: str) -> x509.Certificate:
-    """Parse a PEM certificate; if it is invalid, raise an `ExchangeError` that calls it `description`."""
     try:
         return x509.load_pem_x509_certificate(text.encode())
     except ValueError as error:
@@ -231,7 +229,6 @@ def _check_certificate_not_expired(certificate: x509.Certificate, description: s
 
 
 def _check_issued(certificate: x509.Certificate, root: x509.Certificate, description: str) -> None:
-    """Raise `ExchangeError` unless a TLS certificate was issued by its organisation's root certificate."""
     try:
         certificate.verify_directly_issued_by(root)
     except (ValueError, TypeError, InvalidSignature) as error:

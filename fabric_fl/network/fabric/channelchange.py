@@ -122,12 +122,10 @@ class ChannelChange:
         return self._build_config_update(configupdate.keeping_guests_out(change, self._plan.consortium.endorsement))
 
     def _build_config_update(self, change: configupdate.Change) -> bytes:
-        """Apply a change to the channel's current configuration, and return the unsigned update transaction."""
         before = self._fetch_channel_config()
         return update(self._plan.consortium.channel, before, configupdate.with_change(before, change))
 
     def _fetch_channel_config(self) -> configtx_pb2.Config:
-        """Fetch the channel's current configuration from a peer on this machine."""
         peer = self._topology.peers_of(self._plan.organisations[0].name)[0]
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             path = Path(folder) / "config.block"
@@ -139,7 +137,6 @@ class ChannelChange:
             return config_of(path.read_bytes())
 
     def _msp_id(self, organisation: str) -> str:
-        """Return an organisation's MSP ID; raise `NetworkError` if it is not in consortium.yaml."""
         for authority in self._topology.authorities:
             if authority.organisation == organisation:
                 return authority.msp_id

@@ -39,7 +39,6 @@ def write_folders(consortium: Consortium, topology: Topology, home: Home, own: S
 
 
 def _member_connection_details(organisation: str, topology: Topology, layout: Layout, *, with_secret: bool) -> Member:
-    """Return an organisation's peers and CA as a connection profile lists them, optionally with the CA's secret."""
     authority = topology.authority(organisation)
     root = layout.ca_certificate(authority.name).read_bytes()
     registrar = (REGISTRAR, secret_of(layout.secret(authority.name, REGISTRAR))) if with_secret else None

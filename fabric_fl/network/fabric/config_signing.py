@@ -93,7 +93,6 @@ class ChannelMembers:
         return self._compute_config_update(now, configupdate.dismiss(msp_id))
 
     def _compute_config_update(self, now: ChannelConfig, change: configupdate.Change) -> bytes:
-        """Return the serialised `ConfigUpdate` that applies a change of members to the current configuration."""
         change = configupdate.keeping_guests_out(change, self._network.plan.consortium.endorsement)
         return configupdate.difference(self._channel, now.config, configupdate.with_change(now.config, change))
 
@@ -156,7 +155,6 @@ def is_signed(text: str, change: bytes) -> bool:
 
 
 def _verified_signature(text: str, change: bytes) -> configtx_pb2.ConfigSignature | None:
-    """Decode a base64 signature of a channel configuration update; return None if it is malformed or invalid."""
     try:
         signature = configtx_pb2.ConfigSignature.FromString(base64.b64decode(text, validate=True))
         creator = common_pb2.SignatureHeader.FromString(signature.signature_header).creator

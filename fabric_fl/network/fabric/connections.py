@@ -64,7 +64,6 @@ def _trusted(organisation: str, address: Address, layout: Layout) -> dict[str, o
 
 
 def _connection_file_path(name: str, organisation: str, layout: Layout) -> Path:
-    """Return the path of the JSON file that tells an organisation's peers how to reach a chaincode process."""
     return layout.chaincode(organisation) / "connections" / f"{name}.json"
 
 

@@ -30,7 +30,6 @@ def with_containers(
     chaincodes = {contract.name: contract for contract in contracts}
 
     def container(program: Program) -> Container:
-        """Return the Docker container settings for a CA, peer, orderer, chaincode process or store."""
         if program.name in authorities:
             return _ca_container(program, versions)
         if program.name in nodes:
@@ -48,7 +47,6 @@ def chaincode_image(digest: str | None = None) -> str:
 
 
 def _ca_container(program: Program, versions: Versions) -> Container:
-    """Return the definition of the Docker container in which a Fabric CA runs."""
     return Container(
         image=f"hyperledger/fabric-ca:{versions.ca}",
         command=_container_command(program),
@@ -77,7 +75,6 @@ def _peer_or_orderer_container(program: Program, node: Peer | Orderer, versions:
 
 
 def _chaincode_container(program: Program, contract: ContractProcess) -> Container:
-    """Return the definition of the Docker container of a chaincode process. Its image is the copy of its rules."""
     digest = contract.rules.package.source
     return Container(
         image=chaincode_image(digest),
@@ -90,7 +87,6 @@ def _chaincode_container(program: Program, contract: ContractProcess) -> Contain
 
 
 def _store_container(program: Program) -> Container:
-    """Return the definition of the Docker container in which an organisation's store runs."""
     profile = program.command[program.command.index("--profile") + 1]
     return Container(
         image=f"fabric-fl:{importlib.metadata.version('fabric-fl')}",
@@ -108,7 +104,6 @@ def _port_check_command(program: Program, python: str) -> tuple[str, ...]:
 
 
 def _dockerfile(package: str, name: str) -> Path | None:
-    """Return a Dockerfile next to an installed package, or None if there is none."""
     spec = importlib.util.find_spec(package)
     assert spec is not None
     assert spec.origin is not None

@@ -82,7 +82,6 @@ def _sign_certificate(
     root: ec.EllipticCurvePrivateKey,
     *extensions: x509.ExtensionType,
 ) -> str:
-    """Build an X.509 certificate for a key, sign it with the root key, and return it in PEM."""
     now = datetime.datetime.now(datetime.UTC)
     builder = x509.CertificateBuilder(
         _ROOT, subject, key.public_key(), x509.random_serial_number(), now - _CLOCK_SKEW, now + _VALID

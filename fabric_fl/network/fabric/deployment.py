@@ -166,7 +166,6 @@ class Deployment:
         return {chaincode["package_id"] for chaincode in answer.get("installed_chaincodes", ())}
 
     def _approved_package_ids(self, package: Package, sequence: int) -> list[str | None]:
-        """Return the result of `_approved_package_id` for each organisation on this machine."""
         with ThreadPoolExecutor(len(self._own_first_peers)) as pool:
             return list(
                 pool.map(lambda peer: self._approved_package_id(peer, package, sequence), self._own_first_peers)
@@ -217,7 +216,6 @@ class Deployment:
         return self.own is not None and retry_until(ask, self.deadline, self.startup_error) == "yes"
 
     def _approvals(self, peer: Peer, definition: Sequence[str | Path]) -> dict[str, bool]:
-        """Return, by MSP ID, whether each organisation has approved a chaincode definition yet to be committed."""
         query = ("lifecycle", "chaincode", "checkcommitreadiness", *definition, "-O", "json")
         approvals: dict[str, bool] = json.loads(self._run_peer_as_admin(peer, *query))["approvals"]
         return approvals
@@ -225,7 +223,6 @@ class Deployment:
     def _approve_where_missing(
         self, package: Package, sequence: int, policy: str | None, approved: Sequence[str | None]
     ) -> None:
-        """Approve a definition for each organisation on this machine whose entry in `approved` is another package."""
         lacking = [peer for peer, known in zip(self._own_first_peers, approved, strict=True) if known != package.id]
         with ThreadPoolExecutor(len(approved)) as pool:
             list(pool.map(lambda peer: self._approve(peer, package, sequence, policy), lacking))
@@ -306,7 +303,6 @@ class Deployment:
         return [each for each in approving if each not in silent]
 
     def _answers(self, caller: Peer, peer: Peer) -> bool:
-        """Return whether a peer answers the administrator of the caller's organisation."""
         try:
             self._run_peer_as_admin(
                 caller, "lifecycle", "chaincode", "querycommitted", "-C", self.channel, *self._peer_arguments(peer)
@@ -340,7 +336,6 @@ class Deployment:
 
 
 def _first_peers(part: Topology) -> list[Peer]:
-    """Return the first peer of each organisation that has any."""
     return [
         part.peers_of(authority.organisation)[0]
         for authority in part.authorities

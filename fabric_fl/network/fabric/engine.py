@@ -217,7 +217,6 @@ class FabricEngine:
                 height = admission.height(own.peers[0], topology)
 
                 def reported(peer: Peer) -> float | None:
-                    """Return the ledger height that a peer reports in its metrics, or None."""
                     return channel_metrics(peer.operations, plan.consortium.channel).get("ledger_blockchain_height")
 
                 list(

@@ -167,7 +167,6 @@ def read_key(path: Path) -> ec.EllipticCurvePrivateKey:
 
 
 def _register(client: CAClient, registrar: SigningIdentity, enrolment: Enrolment, secret: str) -> None:
-    """Register an identity with a Fabric CA, ignoring the error that it is registered already."""
     try:
         client.register(
             registrar, enrolment.enrollment_id, secret=secret, role=enrolment.role, attributes=enrolment.attributes
@@ -178,12 +177,10 @@ def _register(client: CAClient, registrar: SigningIdentity, enrolment: Enrolment
 
 
 def _write_msp(path: Path, root: bytes, signer: SigningIdentity) -> None:
-    """Atomically write an identity's MSP directory, with its key, its certificate and the root certificate."""
     write_dir_atomically(path, lambda to: write_msp_dir(to, ca_certs=[root], tls_ca_certs=[root], signer=signer))
 
 
 def _write_tls(path: Path, root: bytes, signer: SigningIdentity) -> None:
-    """Atomically write a TLS directory with `server.key`, `server.crt` and `ca.crt`."""
     key = private_key_pem(signer.private_key)
 
     def write(to: Path) -> None:

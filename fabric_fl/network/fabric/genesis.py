@@ -161,14 +161,12 @@ def _application_organisation_entries(consortium: Consortium, layout: Layout) ->
 
 
 def _endorsement_policy(requested: str) -> dict[str, str]:
-    """Return the configtx.yaml policy for "majority", "all", "any" or a signature rule."""
     if requested in ("majority", "all", "any"):
         return _implicit_meta_policy(f"{requested.upper()} Endorsement")
     return _signature_policy(requested)
 
 
 def _meta_policies() -> dict[str, dict[str, str]]:
-    """Return the default implicit meta policies of configtx.yaml: any reader, any writer, a majority of admins."""
     return {
         "Readers": _implicit_meta_policy("ANY Readers"),
         "Writers": _implicit_meta_policy("ANY Writers"),

@@ -178,7 +178,6 @@ def install(
 
 
 def _fabric_cache_folder(environ: Mapping[str, str]) -> Path | None:
-    """Return the folder in the user's cache for downloaded Fabric releases; None without XDG_CACHE_HOME and HOME."""
     if parent := environ.get("XDG_CACHE_HOME"):
         return Path(parent).absolute() / "fabric-fl" / "fabric"
     return Path(environ["HOME"]) / ".cache" / "fabric-fl" / "fabric" if environ.get("HOME") else None

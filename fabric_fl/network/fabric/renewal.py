@@ -157,7 +157,6 @@ class _Renewer:
                 self._renewed.append(certificate)
 
     def _is_valid_long_enough(self, path: Path) -> bool:
-        """Return whether a certificate file stays valid beyond the renewal period, and so needs no renewal."""
         return x509.load_pem_x509_certificate(path.read_bytes()).not_valid_after_utc > self._until
 
     def _restart_nodes(self) -> None:
@@ -192,7 +191,6 @@ class _Renewer:
                 self._restart(store.name, lambda: True)
 
     def _started_before_certificates(self, program: str, places: Iterable[Path]) -> bool:
-        """Return whether a running process was started before one of its certificate files was last written."""
         running = {process.name: process for process in self._supervisor.processes() if process.state == "RUNNING"}
         if program not in running:
             return False
@@ -217,7 +215,6 @@ class _Renewer:
         self._restarted.append(program)
 
     def _is_responding(self, authority: Authority) -> bool:
-        """Return whether a Fabric CA answers a request for its certificates."""
         try:
             CAClient(authority_of(authority, self._layout), authority.msp_id, timeout=5).ca_certificates()
         except CAUnavailable:
@@ -226,7 +223,6 @@ class _Renewer:
 
 
 def _certificate_files(enrolment: Enrolment) -> Iterator[tuple[Path, Path, str]]:
-    """Yield the certificate path, key path and CA profile of each certificate of an identity."""
     if enrolment.msp is not None:
         yield next((enrolment.msp / "signcerts").glob("*.pem")), next((enrolment.msp / "keystore").iterdir()), ""
     if enrolment.tls is not None:

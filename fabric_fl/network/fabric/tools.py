@@ -118,7 +118,6 @@ def retry_until(act: Callable[[], str], deadline: float, startup_error: Callable
 
 
 def _last_error_line(output: str) -> str:
-    """Return a program's last line of output that starts with an error prefix, or else its last non-blank line."""
     lines = [line for line in output.splitlines() if line.strip()]
     errors = [line for line in lines if line.startswith(("Error:", "osnadmin: error:"))]
     return (errors or lines or ["it printed nothing"])[-1]

@@ -116,7 +116,6 @@ class Topology:
         """Build the list of a consortium's CAs, peers and orderers. `ports` has a port for each local endpoint."""
 
         def local(name: str) -> Address:
-            """Return the loopback address of the endpoint with this name."""
             return Address(_LOOPBACK, ports[name])
 
         members = [

@@ -108,7 +108,6 @@ def _classify_address(what: str, address: str, host: str, lookup: Lookup) -> New
 
 
 def _is_ip_address(host: str) -> bool:
-    """Return whether a host is an IPv4 or IPv6 address rather than a name."""
     try:
         ipaddress.ip_address(host)
     except ValueError:

@@ -28,7 +28,6 @@ def welcome(home: Home, plan: Plan, newcomers: Sequence[Organisation]) -> str:
     folders = {organisation.msp_id: home.organisation(organisation.name) for organisation in plan.organisations}
 
     def command(msp_id: str, *words: str) -> str:
-        """Return an indented `fabric-fl` command line with an organisation's `--profile` option."""
         return f"  {shlex.join(('fabric-fl', *words, '--profile', shown(folders[msp_id])))}"
 
     lines = [

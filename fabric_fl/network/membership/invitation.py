@@ -269,7 +269,6 @@ def _require_string(value: Any) -> str:
 
 
 def _parse_entry(entry: Any) -> Organisation | Guest:
-    """Parse a newcomer's entry for consortium.yaml, as its request has it."""
     name, msp_id = _require_string(entry["name"]), _require_string(entry["msp_id"])
     if "operator" in entry:
         return Guest(name, msp_id, _require_string(entry["operator"]), _require_string(entry["blobs"]))

@@ -265,7 +265,6 @@ class Newcomer:
         return True
 
     def _is_on_devnet(self, request: Request) -> bool:
-        """Return whether the local devnet lists the joining organisation as a member and has written its profile."""
         try:
             known = load(self._home).consortium.msp_ids
         except NoNetworkError as error:
@@ -276,7 +275,6 @@ class Newcomer:
         return request.entry.msp_id in known and (self.profile(request) / "connection.json").exists()
 
     def _import_certificates(self, network: ExistingNetwork, own: str) -> None:
-        """Import the members' certificates from the invitation, and the genesis block if it matches them."""
         plan, topology, layout = network.plan, network.topology, network.layout
         if not layout.genesis.exists():
             for part in self._invitation.parts:

@@ -604,7 +604,6 @@ def _proposal_from_motion(motion: Motion, needed: int) -> MembershipProposal | s
 
 
 def _already_answered_error(name: str) -> InvitationError:
-    """Return the error for an invitation that another newcomer has already used."""
     return InvitationError(
         f"{name} has already answered this invitation, which is valid for one newcomer",
         remedy="Make another invitation: `fabric-fl invite NAME`.",

@@ -221,7 +221,6 @@ def _auc(holdout: HoldoutPredictions, predicted: Float64) -> float | None:
 
 
 def _baseline_label(holdout: HoldoutPredictions, terms: DataSpec | None) -> str:
-    """Describe what the constant baseline predicts for every record: "the average", or its class in quotation marks."""
     if not holdout.classes:
         return "the average"
     guess = holdout.guess[0]

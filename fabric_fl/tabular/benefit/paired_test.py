@@ -168,7 +168,6 @@ class Differences:
 
 
 def _smaller_or_larger(share: float) -> str:
-    """Return "smaller" for a positive reduction in error, otherwise "larger"."""
     return "smaller" if share > 0 else "larger"
 
 

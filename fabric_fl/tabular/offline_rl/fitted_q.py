@@ -147,7 +147,6 @@ class LogTrainer:
         return float(np.mean([_episode_return(self._env, act, seed) for seed in range(_EPISODES)]))
 
     def _warn_about_unused_actions(self, policy: Policy) -> None:
-        """Log a warning, once, if some of the policy's actions never occur in the organisation's log."""
         counts = np.bincount(self._log.action, minlength=len(policy.actions))
         never = [action for action, count in zip(policy.actions, counts, strict=True) if not count]
         if never and not self._warned:
@@ -227,7 +226,6 @@ def _holdout_mask(steps: int, share: float | None) -> npt.NDArray[np.bool_]:
 
 
 def _episode_return(env: Any, act: Callable[[Array], int], seed: int) -> float:
-    """Run one episode of a Gymnasium environment under a policy, and return the sum of its rewards."""
     state, total = numbers_of(env.reset(seed=seed)[0]), 0.0
     for _ in range(_MAX_EPISODE_STEPS):
         observed, reward, ended, stopped, _ = env.step(act(state))

@@ -116,7 +116,6 @@ def _post_json(address: str, context: ssl.SSLContext | None, body: dict[str, str
 
 
 def _login_error_from_http_error(error: urllib.error.HTTPError) -> LoginError:
-    """Convert an HTTP error response to a `LoginError`, with the server's code, message and remedy if it sent them."""
     try:
         problem = json.loads(error.read(_MAX_RESPONSE_BYTES))
         return LoginError(str(problem["message"]), code=str(problem["code"]), remedy=str(problem["remedy"]))

@@ -211,14 +211,12 @@ class SecurityMiddleware:
         return None
 
     def _has_valid_csrf_token(self, headers: Headers, body: bytes, session: str) -> bool:
-        """Return whether a request has the session's CSRF token, in the header `X-Form-Token` or in its form body."""
         token = headers.get("x-form-token") or ""
         if not token and headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
             token = form(body).get("form_token", "")
         return self._authenticator.is_form_token(token, session)
 
     def _with_security_headers(self, send: Send) -> Send:
-        """Wrap an ASGI `send` callable so that it adds the security headers to every response."""
 
         async def guarded(message: Message) -> None:
             if message["type"] == "http.response.start":
@@ -265,7 +263,6 @@ async def posted_form(request: Request) -> Mapping[str, str]:
 
 
 async def _read_limited_body(receive: Receive) -> bytes | None:
-    """Read a request's body; None if it is too long, or the client has disconnected."""
     parts: list[bytes] = []
     more = True
     while more:

@@ -110,7 +110,6 @@ def verify_assertion(answer: str, passkey: Passkey, origin: str, challenge: byte
 
 
 def _parse_webauthn_response(answer: str) -> dict[str, Any]:
-    """Parse the JSON text of a browser's WebAuthn response; raise `PasskeyError` unless it is a JSON object."""
     try:
         response = json.loads(answer[:_MAX_RESPONSE_LENGTH])
     except ValueError as error:
@@ -150,12 +149,10 @@ def _signature_counter(response: dict[str, Any]) -> int:
 
 
 def _credential_id(response: dict[str, Any]) -> str:
-    """Return the credential ID of a WebAuthn response, in base64url without padding."""
     return base64.urlsafe_b64encode(_decode_field(response, "id")).decode().rstrip("=")
 
 
 def _decode_field(response: dict[str, Any], name: str) -> bytes:
-    """Return the bytes of a base64url field of a WebAuthn response; raise `PasskeyError` if it is invalid."""
     try:
         return _decode_base64url(response[name])
     except (KeyError, TypeError, ValueError) as error:
@@ -173,7 +170,6 @@ def _decode_base64url(text: str) -> bytes:
 def _load_public_key(
     der: bytes,
 ) -> ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey:
-    """Load a passkey's DER public key, and reject any kind other than elliptic curve, RSA or Ed25519."""
     try:
         key = load_der_public_key(der)
     except ValueError as error:

@@ -77,7 +77,6 @@ def require_signing(organisation: Organisation, code: str = "FL-PAGE-SIGN") -> N
 
 
 def _role_missing_error(request: Request, roles: tuple[str, ...]) -> RoleMissing:
-    """Return the `RoleMissing` error that says that the user is not logged in, or has none of the required `roles`."""
     needed = " or ".join(map(role_name, roles))
     who: Person | None = getattr(request.state, "person", None)
     if who is None:

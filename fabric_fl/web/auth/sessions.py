@@ -201,7 +201,6 @@ class Authenticator:
         return self._users
 
     def _is_challenge_fresh(self, challenge: str, seconds: int) -> bool:
-        """Return whether this process issued a log-in challenge within the last `seconds`."""
         try:
             self._challenges.loads(challenge, max_age=seconds)
         except BadData:
@@ -209,7 +208,6 @@ class Authenticator:
         return True
 
     def _require_fresh_challenge(self, challenge: str) -> None:
-        """Reject a passkey challenge that this process did not issue within the last ten minutes."""
         if not self._is_challenge_fresh(challenge, _PASSKEY_SECONDS):
             message = "the passkey took more than ten minutes to answer, or the web interface was restarted"
             raise passkeys.PasskeyError(message, remedy="Open the page or your link again, and press the button.")
@@ -226,7 +224,6 @@ class Authenticator:
         return self._new_session_token(f"{_COLLEAGUE}{colleague.id}:{passkey}")
 
     def _new_session_token(self, who: str) -> str:
-        """Return a new signed session token that contains `who`, the user's identity, and a random part."""
         # the random part tells apart sessions that one person starts in the same second
         return str(self._sessions.dumps(f"{secrets.token_hex(8)}.{who}"))
 
@@ -308,7 +305,6 @@ class Authenticator:
         return bool(token) and secrets.compare_digest(token.encode(), self._metrics_token.strip())
 
     def _validate_identity(self, identity: Identity) -> None:
-        """Reject a Fabric identity of another organisation, or whose certificate is not valid or has expired."""
         if identity.msp_id != self.organisation:
             raise LoginError(f"this is the page of {self.organisation}, and {identity.msp_id} has its own")
         try:
@@ -382,5 +378,4 @@ class EndedSessions:
         return self._marker_file(session).exists()
 
     def _marker_file(self, session: str) -> Path:
-        """Return the path of the empty file that marks a session as logged out."""
         return self._folder / hashlib.sha256(session.encode()).hexdigest()

@@ -295,7 +295,6 @@ class _Groups:
         return self.analysis.measure.scale(comparison, difference=comparison.difference, is_shown=self.headline.claims)
 
     def _group_label(self, group: Group | Curve) -> str:
-        """Return the label of a group of patients in a chart, or "All patients" if they are not divided."""
         if not group.level and group.number is None:
             return "All patients"
         if not self.findings.about:

@@ -81,7 +81,6 @@ def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
 
 
 def _lay_out_forest_rows(rows: list[Row]) -> Iterator[_Effect]:
-    """Yield each row of a forest plot with its wrapped label, vertical position and formatted estimate."""
     y = _TOP
     for row in rows:
         label = tuple(textwrap.wrap(row.cells[0].replace("_", " "), _LABEL_WIDTH)) or ("",)

@@ -62,7 +62,6 @@ def _task_rewards(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
 
 
 def _trade_payments(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
-    """Yield an organisation's payments from recent transfers, orders and sales of tokens, the newest first."""
     rows = reading.rows(
         "SELECT block, key, value FROM trade JOIN record USING (key) ORDER BY block DESC, position DESC LIMIT ?",
         _TRADES,

@@ -73,7 +73,6 @@ def medians(reading: Snapshot, task: str) -> dict[int, dict[str, int]]:
 
 
 def _validator_losses(reading: Snapshot, task: str, round_: int) -> dict[str, float]:
-    """Return, by MSP ID, the loss that each validator reported for a round before the round was paid out."""
     scorers = require_record(reading, Settlement, task, round_).scorers
     openings = records_under(reading, Opening, task, round_)
     opened = {each.organisation: metric_values(each.metrics) for each in openings if each.organisation in scorers}

@@ -194,7 +194,6 @@ def height(share: float) -> float:
 
 
 def _step_curve_points(records: Sequence[dict[str, Any]], name: str, x: Any) -> Iterator[str]:
-    """Yield the SVG points of a Kaplan-Meier step curve, which drops at each event time."""
     before = 1.0
     yield f"{x(0.0)} {height(before)}"
     for record in records:

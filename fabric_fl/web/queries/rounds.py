@@ -267,7 +267,6 @@ def _round_summary(reading: Snapshot, task: str, round_: Round) -> RoundLine:
 
 
 def _validator_agreement(reading: Snapshot, round_: Round, model: Model) -> dict[str, bool | None]:
-    """Return, by MSP ID, whether each validator's result for a round equals the committed one; None if it sent none."""
     results = {
         attestation["organisation"]: attestation["result"] == model.result
         for attestation in json_under(reading, Attestation, round_.task, round_.number)

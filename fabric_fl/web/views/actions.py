@@ -120,7 +120,6 @@ class Decision:
 
 
 def _continue_task(own: Organisation, form: FormFields) -> ActionResult[Task]:
-    """Handle the form that continues a task's training or repeats its analysis as a new task, with chosen trainers."""
     task, without, including = form.text("task"), form.several("without"), form.several("including")
     if ticked := frozenset(form.several("trainers")):
         before = frozenset(own.connected.ledger.task(task).trainers)
@@ -175,7 +174,6 @@ def _admit(members: Members, who: str, words: str, *, inside: bool) -> ActionRes
 
 
 def _dismiss(members: Members, who: str) -> ActionResult[Motion]:
-    """Vote to dismiss a member from the network, and return a message with the state of the vote."""
     motion = members.dismiss(who)
     rest = _vote_status(motion, members.question(who).needed)
     return ActionResult("Your organisation has agreed that " + called(who) + f" leaves the network. {rest}", motion)
@@ -188,7 +186,6 @@ def _vote_status(motion: Motion, needed: int) -> str:
 
 
 def _leave(own: Organisation) -> ActionResult[Participant]:
-    """Withdraw this organisation from the consortium permanently, and vote for its removal from the channel."""
     if own.members is not None:
         own.members.leave()
     return actions.withdraw(own.connected.ledger, own.connected.msp_id, own.private, OWN_STORE)

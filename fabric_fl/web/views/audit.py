@@ -106,7 +106,6 @@ class Recomputations:
         threading.Thread(target=self._recompute_rounds, args=(task, number), name="proof", daemon=True).start()
 
     def _recompute_rounds(self, task: str, number: int | None) -> None:
-        """Recompute one or all rounds of a task, and record each round's result, or the error, for the page."""
         problem = ""
         try:
             for round_ in self._organisation.recompute(task, number):
@@ -117,7 +116,6 @@ class Recomputations:
         self._update_progress(task, running=False, problem=problem)
 
     def _update_progress(self, task: str, **changes: Any) -> None:
-        """Change fields of a task's recomputation, and notify the open pages."""
         self._found[task] = replace(self._found[task], **changes)
         self._changed()
 

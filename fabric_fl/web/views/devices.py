@@ -86,7 +86,6 @@ def _devices_page(registered: Devices, now: float) -> DevicesPage:
 
 
 def _device_row(device: Device, now: float) -> ShownDevice:
-    """Return a device's row: its state (ready, silent or problem), last contact and share of the last round."""
     state = "silent" if device.silent(now) else "problem" if device.problem else "ready"
     remedy = REMEDIES.get(device.problem or "", "")
     called = ago(device.seen, now)

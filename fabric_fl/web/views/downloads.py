@@ -68,7 +68,6 @@ def pay_tables(service: Service) -> list[Route]:
 
 
 def _score_as_decimal(score: int | None) -> Decimal | str:
-    """Convert a score in millionths to a `Decimal` for a spreadsheet; "" for None."""
     return "" if score is None else Decimal(score).scaleb(-6)
 
 

@@ -208,7 +208,6 @@ def _unsent_drafts(workspace: Workspace, who: Actor) -> list[Draft]:
 
 
 def _pending_approval_requests(workspace: Workspace, snapshot: Snapshot) -> list[approvals.ApprovalRequest]:
-    """Return the approval requests that await an approver's decision, except those for tasks that have ended."""
     return [
         request for request in Approvals(workspace).pending_requests() if not queries.has_ended(snapshot, request.task)
     ]

@@ -189,7 +189,6 @@ def _open_vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
 
 
 def _possible_motions(member: queries.Member) -> Iterator[tuple[str, Button]]:
-    """Yield each motion that can be proposed about an organisation, such as to suspend it, with its button."""
     if member.status == WITHDRAWN:
         return
     kinds = [REMOVE if member.member else ADD]

@@ -266,7 +266,6 @@ class _QuestionHandlers:
         return RedirectResponse("/", 303)
 
     async def _check_and_send(self, draft: Draft) -> str:
-        """Check a draft analysis with a dry run, create its task on the ledger, and return the analysis's name."""
         require_signing(self._organisation)
         understood = await self._interpret_draft(draft)
         if not understood.schema:
@@ -387,7 +386,6 @@ class _QuestionHandlers:
         return replace(draft, asked=invited, until=until)
 
     def _task_draft(self, snapshot: Snapshot, draft: Draft, understood: InterpretedQuestion) -> TaskDraft:
-        """Write the task file and schema file of an analysis drafted in the web form; return them as a `TaskDraft`."""
 
         def is_taken(name: str) -> bool:
             return Question(mirrored_ledger(snapshot), name).exists
@@ -396,7 +394,6 @@ class _QuestionHandlers:
         return read_task_file(self._drafts.write_task(draft, text, understood.schema))
 
     def _dry_run_creation(self, snapshot: Snapshot, draft: Draft, made: TaskDraft) -> Verdict:
-        """Return whether a draft's task could be created: enough organisations are invited, and the contract agrees."""
         if len(draft.asked) < MIN_GROUP_SIZE:
             few = f"only {in_words(len(draft.asked))} would take part, and each could work out another's totals"
             remedy = f"Choose at least {in_words(MIN_GROUP_SIZE)} organisations, including your own."
@@ -437,7 +434,6 @@ def _is_task_still_to_create(service: Service, task: str) -> bool:
 
 
 def _iso_date_or_empty(text: str) -> str:
-    """Return a date in ISO format; "" if the text is not a valid date."""
     try:
         return datetime.date.fromisoformat(text.strip()).isoformat()
     except ValueError:

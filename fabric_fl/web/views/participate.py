@@ -127,7 +127,6 @@ class JobServices:
                 drafts.delete(draft.id)
 
     def _delete_table_if_unused(self, task: str, file: str) -> bool:
-        """Delete a task's stored table unless an unfinished job still reads it, and return whether it was deleted."""
         if self.jobs.is_table_in_use(file):
             return False
         self.tables.delete(file)

@@ -188,7 +188,6 @@ def _round_page(snapshot: Snapshot, request: Request) -> Page:
 
 
 def _payments_page(snapshot: Snapshot, request: Request) -> Page:
-    """Build the page with each organisation's contribution and payments in a task, in total and by round."""
     ledger, name = mirrored_ledger(snapshot), request.path_params["task"]
     pay = queries.pay(snapshot, name, paging_position(request), _PAID)
     totals = earnings(snapshot, ledger.task(name), pay)

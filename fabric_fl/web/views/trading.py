@@ -102,7 +102,6 @@ def _tokens_text(amount: int) -> str:
 
 
 def _positive_integer_field(form: FormFields, name: str) -> int:
-    """Return a form field as a whole number, and reject 0."""
     number = form.number(name)
     if not number:
         raise FabricFLError(f"the {name} is 0", code="FL-PAGE-FIELD", remedy="Enter at least 1.")
@@ -110,14 +109,12 @@ def _positive_integer_field(form: FormFields, name: str) -> int:
 
 
 def _review_transfer(ledger: FLLedger, _: str, form: FormFields) -> Review:
-    """Return the confirmation text for transferring tokens to another organisation."""
     to, amount = ledger.participant(form.text("to")).msp_id, _positive_integer_field(form, "amount")
     question = f"Pay {_tokens_text(amount)} to " + called(to) + "?"
     return Review(question, _FINAL, f"Pay {_tokens_text(amount)}", ("tokens", "transfer", to, amount), amount)
 
 
 def _review_price_list(_: FLLedger, __: str, form: FormFields) -> Review:
-    """Return the confirmation text for publishing the organisation's prices for compute services."""
     entries, description = form.several("services"), form.optional("description") or ""
     prices = [f"{_tokens_text(price)} for one {service}" for service, price in parse_prices(entries).items()]
     return Review(
@@ -148,7 +145,6 @@ def _review_new_order(ledger: FLLedger, _: str, form: FormFields) -> Review:
 
 
 def _review_order_payment(ledger: FLLedger, me: str, form: FormFields) -> Review:
-    """Return the confirmation text for paying the provider of a completed order of compute."""
     order = ledger.order(me, form.text("order"))
     return Review(
         f"Pay {_tokens_text(order.amount)} to " + called(order.provider) + f" for {order.quantity} {order.service}?",
@@ -159,7 +155,6 @@ def _review_order_payment(ledger: FLLedger, me: str, form: FormFields) -> Review
 
 
 def _review_order_refund(ledger: FLLedger, _: str, form: FormFields) -> Review:
-    """Return the confirmation text for refunding an order of compute to its buyer."""
     order = ledger.order(form.text("buyer"), form.text("order"))
     return Review(
         f"Return {_tokens_text(order.amount)} to " + called(order.buyer) + "?",
@@ -188,7 +183,6 @@ def _review_new_offer(_: FLLedger, __: str, form: FormFields) -> Review:
 
 
 def _review_offer_acceptance(ledger: FLLedger, _: str, form: FormFields) -> Review:
-    """Return the confirmation text for buying the tokens that another organisation offers."""
     offer, reference = ledger.offer(form.text("seller"), form.text("offer")), form.text("reference")
     terms = f" The seller's terms are: “{offer.terms}”." if offer.terms else ""
     return Review(
@@ -203,7 +197,6 @@ def _review_offer_acceptance(ledger: FLLedger, _: str, form: FormFields) -> Revi
 
 
 def _review_offer_withdrawal(ledger: FLLedger, me: str, form: FormFields) -> Review:
-    """Return the confirmation text for withdrawing the organisation's offer to sell tokens."""
     offer = ledger.offer(me, form.text("offer"))
     return Review(
         f"Withdraw the offer of {_tokens_text(offer.amount)} for {money(offer.price, offer.currency)}?",
@@ -214,7 +207,6 @@ def _review_offer_withdrawal(ledger: FLLedger, me: str, form: FormFields) -> Rev
 
 
 def _review_token_release(ledger: FLLedger, me: str, form: FormFields) -> Review:
-    """Return the confirmation text for releasing sold tokens to their buyer, once the money has arrived."""
     offer = ledger.offer(me, form.text("offer"))
     if offer.buyer is None or offer.reference is None:
         raise FabricFLError("no member has accepted this offer", code="FL-OFFER-STATUS", remedy="Wait for a buyer.")
@@ -228,7 +220,6 @@ def _review_token_release(ledger: FLLedger, me: str, form: FormFields) -> Review
 
 
 def _review_sale_cancellation(ledger: FLLedger, _: str, form: FormFields) -> Review:
-    """Return the confirmation text for asking to cancel an accepted sale of tokens."""
     offer = ledger.offer(form.text("seller"), form.text("offer"))
     return Review(
         f"Ask to cancel the sale of {_tokens_text(offer.amount)} for {money(offer.price, offer.currency)}?",

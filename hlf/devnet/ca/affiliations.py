@@ -115,7 +115,6 @@ def remove_affiliation(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def _authenticate_manager(ca: FabricCA, request: Request) -> RegisteredIdentity:
-    """Authenticate a CA request, and return its caller if that identity may manage affiliations."""
     caller = ca.authenticate_token(request).identity
     ca.check_name(request)
     permissions.require(caller, attributes.AFFILIATION_MANAGER)
@@ -123,7 +122,6 @@ def _authenticate_manager(ca: FabricCA, request: Request) -> RegisteredIdentity:
 
 
 def _require_existing_affiliation(ca: FabricCA, request: Request, caller: RegisteredIdentity) -> str:
-    """Return the affiliation in the request's path, after checking that it exists and the caller may manage it."""
     permissions.require_affiliation(caller, request.name)
     if not ca.registry.has_affiliation(request.name):
         raise RequestRefused(404, NOT_FOUND, f"Failed to get affiliation: no affiliation '{request.name}'")
@@ -155,14 +153,12 @@ def _with_affiliation(identity: RegisteredIdentity, affiliation: str) -> Registe
 def _affiliation_tree_response(
     ca: FabricCA, names: Sequence[str], root: str, identities: Sequence[RegisteredIdentity] = ()
 ) -> dict[str, Any]:
-    """Return the CA's JSON response with the tree of affiliations under `root`, or raise 404 if there are none."""
     if not names:
         raise RequestRefused(404, GETTING_AFFILIATION, "No affiliations are configured on the CA")
     return {**_affiliation_node_json(root, names, identities), "caname": ca.name}
 
 
 def _affiliation_node_json(name: str, names: Sequence[str], identities: Sequence[RegisteredIdentity]) -> dict[str, Any]:
-    """Return an affiliation as nested JSON, with its child affiliations and its identities."""
     prefix = f"{name}." if name else ""
     children = [each for each in names if each.startswith(prefix) and each and "." not in each[len(prefix) :]]
     node: dict[str, Any] = {"name": name}

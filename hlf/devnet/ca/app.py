@@ -68,7 +68,6 @@ def create_app(ca: FabricCA) -> Starlette:
 
 
 async def _not_found(http: HTTPRequest, _: Exception) -> Response:
-    """Answer a request for an unknown path with status 404 in Fabric CA's JSON format."""
     message = f"devnet's CA has no {http.url.path}: for Idemix and intermediate CAs, run Fabric's own fabric-ca-server"
     return _json_envelope_response("", 404, RequestRefused(404, UNKNOWN, message))
 
@@ -117,7 +116,6 @@ class _Endpoint:
 
 
 async def _read_body(http: HTTPRequest) -> bytes:
-    """Read an HTTP request's body, rejecting one larger than 1 MiB with status 413."""
     body = bytearray()
     async for chunk in http.stream():
         body += chunk
@@ -129,7 +127,6 @@ async def _read_body(http: HTTPRequest) -> bytes:
 def _json_envelope_response(
     result: dict[str, Any] | str, status: int, refusal: RequestRefused | None = None
 ) -> Response:
-    """Return an HTTP response in Fabric CA's JSON format, with `result`, `errors`, `messages` and `success`."""
     errors = [{"code": refusal.code, "message": refusal.message}] if refusal else []
     content = {"result": result, "errors": errors, "messages": [], "success": refusal is None}
     return Response(json.dumps(content), status, media_type="application/json")

@@ -130,7 +130,6 @@ def _revoke_certificate_by_serial(
 
 
 def _revoke_identity(ca: FabricCA, caller: Caller, id_: str, reason: int) -> list[IssuedCertificate]:
-    """Revoke an identity and all its certificates, if the caller may do so, and return those certificates."""
     if id_ != caller.identity.id:
         _require_revoker(caller)
         _require_manager(ca, caller, id_)
@@ -145,7 +144,6 @@ def _require_revoker(caller: Caller) -> None:
 
 
 def _require_manager(ca: FabricCA, caller: Caller, id_: str) -> None:
-    """Check that an identity exists, and that the caller is a CA registrar for its affiliation and type."""
     identity = ca.registry.identity(id_)
     if identity is None:
         raise RequestRefused(404, REVOKE_ID_NOT_FOUND, f"Identity {id_} was not found")
@@ -153,14 +151,12 @@ def _require_manager(ca: FabricCA, caller: Caller, id_: str) -> None:
 
 
 def _caller_serial_and_aki(caller: Caller) -> tuple[str, str] | None:
-    """Return the serial number and authority key identifier of the caller's certificate in hex, or None."""
     if caller.certificate is None:
         return None
     return serial_hex(caller.certificate.serial_number), authority_key_hex(caller.certificate)
 
 
 def _encode_crl(ca: FabricCA, chosen: list[IssuedCertificate] | None = None) -> str:
-    """Return the CA's signed certificate revocation list as base64-encoded PEM."""
     return base64.b64encode(ca.crl(chosen).public_bytes(Encoding.PEM)).decode()
 
 

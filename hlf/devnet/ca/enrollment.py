@@ -61,7 +61,6 @@ def reenroll(ca: FabricCA, request: Request) -> dict[str, Any]:
 
 
 def _enrollment_response(ca: FabricCA, request: Request, certificate: x509.Certificate) -> dict[str, Any]:
-    """Return the JSON result of an enrolment: the new certificate in base64, and its issuer's information."""
     tls = request.text("profile") == "tls"
     return {
         "Cert": base64.b64encode(certificate_pem(certificate)).decode(),
@@ -116,7 +115,6 @@ def _read_csr(request: Request) -> x509.CertificateSigningRequest:
 
 
 def _attribute_requests(request: Request) -> list[tuple[str, bool]] | None:
-    """Return (name, is optional) for each attribute that an enrolment asks to have in its certificate, or None."""
     objects = request.objects("attr_reqs")
     if objects is None:
         return None
@@ -141,7 +139,6 @@ def _build_certificate_subject(requested: x509.Name, identity: RegisteredIdentit
 
 
 def _requested_host_names(request: Request, csr: x509.CertificateSigningRequest) -> list[str]:
-    """Return the DNS names and IP addresses for a new certificate, from the request's `hosts` or else its CSR."""
     hosts = request.texts("hosts")
     if hosts:
         return hosts

@@ -197,7 +197,6 @@ class FabricCA:
         return Caller(identity, certificate)
 
     def _require_unlocked_identity(self, id_: str) -> RegisteredIdentity:
-        """Return a registered identity, rejecting one that is unknown or locked after too many wrong secrets."""
         identity = self.registry.identity(id_)
         if identity is None:
             raise not_authenticated(f"{id_!r} is not registered")
@@ -221,7 +220,6 @@ def authority_key_hex_of(authority: CertificateAuthority) -> str:
 
 
 def _check_enrollments(identity: RegisteredIdentity) -> None:
-    """Reject an identity that is revoked or has used up its allowed number of enrolments."""
     if identity.state == REVOKED:
         raise not_authenticated(f"{identity.id!r} is revoked")
     if identity.max_enrollments != -1 and identity.state >= identity.max_enrollments:
@@ -229,7 +227,6 @@ def _check_enrollments(identity: RegisteredIdentity) -> None:
 
 
 def _parse_basic_auth(header: str) -> tuple[str, str]:
-    """Return the user name and password from an HTTP Basic `Authorization` header, or raise a 401 error."""
     scheme, _, encoded = header.partition(" ")
     try:
         user, separator, password = base64.b64decode(encoded, validate=True).decode().partition(":")

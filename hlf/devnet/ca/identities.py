@@ -165,7 +165,6 @@ def _register_from_request(
 
 
 def _parse_request_attributes(request: Request) -> list[Attribute]:
-    """Parse the `attrs` list in a CA request's body into the attributes to give an identity."""
     given = []
     for each in request.objects("attrs") or []:
         name, value, ecert = each.get("name"), each.get("value", ""), each.get("ecert", False)
@@ -178,7 +177,6 @@ def _parse_request_attributes(request: Request) -> list[Attribute]:
 def _check_attributes(
     requested: Sequence[Attribute], caller: RegisteredIdentity, existing: RegisteredIdentity | None = None
 ) -> None:
-    """Reject a CA request with status 403 if its caller may not give an identity the requested attributes."""
     try:
         attributes.check_registration(requested, caller.values, existing.values if existing else None)
     except AttributeRefused as error:

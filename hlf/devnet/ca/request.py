@@ -98,7 +98,6 @@ class Request:
         return value in _TRUE
 
     def _typed_body_field(self, key: str, kind: type[_Value], default: _Value) -> _Value:
-        """Return a field of the JSON body or a default, rejecting a value of another type with status 400."""
         value = self.fields.get(key, default)
         if not isinstance(value, kind):
             raise RequestRefused(400, BAD_BODY, f"Invalid request body: {key} is not a {kind.__name__}")

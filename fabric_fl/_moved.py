@@ -258,7 +258,6 @@ MOVED = {
     "fabric_fl.learning.noise": "fabric_fl.learning.privacy.dp_sgd",
     "fabric_fl.learning.notes": "fabric_fl.learning.disclosure.history_store",
     "fabric_fl.learning.outcome": "fabric_fl.reporting.model_quality",
-    "fabric_fl.learning.own_code.arrays": "fabric_fl.learning.nested_arrays.convert",
     "fabric_fl.learning.ownkey": "fabric_fl.learning.privacy.keys",
     "fabric_fl.learning.ownlayers": "fabric_fl.learning.personalisation",
     "fabric_fl.learning.ownpart": "fabric_fl.analyses.jobs.disclosure_preview",

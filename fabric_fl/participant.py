@@ -70,7 +70,6 @@ __all__ = ["CommittedModel", "NotNamedError", "Participant", "connect"]
 
 logger = logging.getLogger(__name__)
 
-_REMEMBERED = 4  # Few, because each task's trainer keeps its data in memory.
 
 class _Setup(NamedTuple):
     """An organisation's context with one trainer, and the task for which `train` created that trainer, if it did."""
@@ -166,7 +165,8 @@ class Participant:
             progress_bar=lambda shown: notebook.TaskBar(shown=notebook.is_in_notebook() if shown is None else shown),
         )
         self._setup = _Setup(member)  # of the latest call of `train` or `run`
-        self._setups: dict[str, _Setup] = {}  # by task, the latest last
+        self._setups: dict[str, _Setup] = {}  # by task: the latest, and those that `train` was asked to remember
+        self._remembered: set[str] = set()
         self.spending = member.spending
         self.creator = Creator(msp_id, ledger, store, member.reader, member.notify)
         member.create_if_counted = self.creator.create_if_counted
@@ -277,6 +277,7 @@ class Participant:
         approval: str | None = None,
         on_round: OnRound | None = None,
         public_seed: bool = False,
+        remember: bool = False,
         **options: Any,
     ) -> Result:
         """Train a task's model on this organisation's data until the task has ended, and return the `Result`.
@@ -301,6 +302,7 @@ class Participant:
             on_round: Called once for each committed model, in order, with its `number`, `metrics` and `model`. An
                 exception stops the job. A call that continues a task begins with model 1 again.
             public_seed: See `run`.
+            remember: Keep the data in memory after later calls, so that `evaluate` and `predict` can name this task.
             options: If your own code trains: `model`, `fit`, `evaluate` and `examples`, or `client`; see
                 `fabric-fl docs own-code`. Otherwise options for the trainer, such as `class_weight`, `reading`, or a
                 PyTorch `model`.
@@ -314,6 +316,8 @@ class Participant:
         rounds = None if on_round is None else self._round_caller(task, on_round)
         on_status = None if rounds is None else rounds.report_settled
         choices = RunOptions(stop, accept, without_noise, progress, approval, on_status, public_seed)
+        if remember:
+            self._remembered.add(task)
         record = self._member.outage.call_with_retry(lambda: Question(self.ledger, task).current, stop)
         self._member.logged = self._setup.member.logged = {}
         has_trainer = data is None and holdout is None and not options
@@ -480,8 +484,7 @@ class Participant:
 
         Args:
             model: A committed model, also of another task.
-            task: ID of the task whose holdout is used: one of the last four in which this object has taken part. By
-                default, it is the latest.
+            task: ID of the task whose holdout is used: by default the latest, or one that `train` was to `remember`.
         """
         weights = self._member.with_own_layers(model).weights
         with self._setup_of(task) as setup:
@@ -657,8 +660,8 @@ class Participant:
         if made is not None:
             self._made.callback(made.member.trainer.close)
         self._setup = made or _Setup(self._member)
-        self._setups.pop(task, None)
-        self._setups = dict([*self._setups.items(), (task, self._setup)][-_REMEMBERED:])
+        self._setups = {id_: kept for id_, kept in self._setups.items() if id_ in self._remembered}
+        self._setups[task] = self._setup
         return self._setup.member
 
     @contextlib.contextmanager
@@ -666,8 +669,8 @@ class Participant:
         """Yield the trainer's setup for a task, or the latest for None. An earlier trainer is closed again after it."""
         if task is not None and task not in self._setups:
             raise OptionError(
-                f"{task} is not among the last {_REMEMBERED} tasks in which this object has taken part",
-                remedy=f"Call `train({task!r}, …)` with your data first. If the task has ended, that trains nothing.",
+                f"this object no longer has its data for {task}, or has never had them",
+                remedy=f"Call `train({task!r}, …, remember=True)` first. If the task has ended, that trains nothing.",
             )
         setup = self._setup if task is None else self._setups[task]
         try:

@@ -70,16 +70,6 @@ class Contributions:
         }
 
 
-def read_contributions(ledger: FLLedger, task: str) -> Contributions:
-    """Read from the ledger each organisation's contribution to a task (1 is average) and the tokens that it was paid.
-
-    Raises:
-        LedgerRefused: There is no task with the ID `task`.
-    """
-    settled = [scored.settlement for scored in ledger.scores(task).rounds if scored.settlement is not None]
-    return contributions(ledger.task(task), settled)
-
-
 def contributions(task: Task, settlements: Sequence[Settlement]) -> Contributions:
     """Return each organisation's contribution (1 is average) and tokens received in a task, per round and in total.
 

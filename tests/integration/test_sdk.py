@@ -88,11 +88,11 @@ def test_evaluate_uses_the_holdout_of_the_task_that_it_names_or_else_of_the_late
     x, y = DATA["North"]
     with fl.connect(network["North"].profile) as me:
 
-        def train(task, labels):
+        def train(task, labels, **options):
             me.create_task(task, MODEL, rounds=1, trainers=["North"], validators=["North"], training={"epochs": 5})
-            return me.train(task, (x, y), holdout=(x, labels)).committed
+            return me.train(task, (x, y), holdout=(x, labels), **options).committed
 
-        model = train("straight", y)
+        model = train("straight", y, remember=True)
         right = ((me.predict(model, x)[:, 0] > 0.5) == y).mean()
         train("flipped", 1 - y)
 
@@ -104,10 +104,28 @@ def test_evaluate_uses_the_holdout_of_the_task_that_it_names_or_else_of_the_late
         assert me.evaluate(model, task="straight")["accuracy"] == pytest.approx(right)
         with pytest.raises(DataError):
             me.evaluate(model)
-        for later in range(3):
-            train(f"later-{later}", y)
-        with pytest.raises(OptionError, match="straight is not among the last 4 tasks"):
-            me.evaluate(model, task="straight")
+        train("later", y)
+        with pytest.raises(OptionError, match="no longer has its data for flipped"):
+            me.evaluate(model, task="flipped")
+
+
+def test_tasks_that_share_a_model_object_evaluate_with_their_own_local_arrays(network):
+    own = {"slope": np.zeros(1), "bias": np.zeros(1)}
+    with fl.connect(network["North"].profile) as me:
+
+        def train(task, bias):
+            def fit(model, _job):
+                model["slope"] += 0.5
+                model["bias"][:] = bias
+
+            me.create_task(task, fl.weights_of(own, local=["bias"]), rounds=1, trainers=["North"], validators=["North"])
+            options = {"model": own, "fit": fit, "evaluate": lambda model, _: float(model["bias"][0])}
+            return me.train(task, [0] * 20, holdout=[0] * 20, remember=True, **options).committed
+
+        first, second = train("bias-1", 1), train("bias-2", 2)
+
+        assert me.evaluate(first, task="bias-1")["loss"] == 1
+        assert me.evaluate(second)["loss"] == 2
 
 
 def test_predict_reads_records_as_in_the_task_that_it_names(network, tmp_path):
@@ -116,7 +134,8 @@ def test_predict_reads_records_as_in_the_task_that_it_names(network, tmp_path):
     only = {"rounds": 1, "trainers": ["North"], "validators": ["North"]}
     with fl.connect(network["North"].profile) as me:
         me.create_task("mapped", {"kind": "numpy-mlp"}, data=tmp_path / "schema.yaml", **only)
-        model = me.train("mapped", tmp_path / "own.csv", reading=ReadingOptions(columns={"years": "age"})).committed
+        reading = ReadingOptions(columns={"years": "age"})
+        model = me.train("mapped", tmp_path / "own.csv", reading=reading, remember=True).committed
         me.create_task("arrays", MODEL, **only)
         me.train("arrays", DATA["North"])
 

@@ -310,16 +310,6 @@ class SharedRegression(MultiRoundStudy):
         combined[:again] = self.per_organisation(combined[:again])
         return state, combined
 
-    def next_round(self, before: Model | None) -> tuple[NewtonState, encoding.Integers]:
-        """Return the Newton fit's state for the round after the committed model `before`, and that model's sums.
-
-        The sums, such as the information matrix and score, are over all organisations.
-
-        Raises:
-            StudyError: The organisations' updates held different copies of the fit's state (FL-MODEL-STATE).
-        """
-        return self.after(before)[::2]
-
     def after(self, before: Model | None) -> tuple[NewtonState, UnivariableState, encoding.Integers]:
         """Take the next Newton step of the main and the univariable fits, from the committed model `before`.
 

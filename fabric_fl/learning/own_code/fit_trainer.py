@@ -141,7 +141,8 @@ class FitTrainer(OwnCodeTrainer):
 
     def close(self) -> None:
         """Drop the model that was built, to free its memory."""
-        self._weights = None
+        if is_builder(self._model):
+            self._weights = None
 
     @cached_property
     def _held_out_count(self) -> int | None:
@@ -209,6 +210,8 @@ class FitTrainer(OwnCodeTrainer):
         if self._measure is None or self._holdout is None:
             return None
         weights = self._cached_user_weights(model)
+        if not is_builder(self._model) and (stored := self._local_arrays.stored()):
+            weights.assign(stored)  # Another task's trainer may have used the same object.
         self._load(weights, model)
         with self.site.calling("evaluate"):
             returned = self._measure(weights.model, self._holdout)

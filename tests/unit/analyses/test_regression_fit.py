@@ -599,7 +599,7 @@ def test_diverged_coefficients_still_give_finite_sums(kind, slope):
     frames = [frame.assign(died=frame.died.astype(int)) for frame in wards()] if kind == "poisson" else wards()
     options = {"time": "age"} if kind == "cox" else {}
     study, tables = study_of(kind, frames, text if kind == "poisson" else WARDS, columns=["shock"], **options)
-    course, _ = study.next_round(run(study, tables, lambda _: True)[0])
+    course, *_ = study.after(run(study, tables, lambda _: True)[0])
     records = study._records(study.usable(tables[0]), course)
     made = local_likelihood_sums(records, np.array([slope]), course.scale)
     assert np.isfinite([*made.matrix.reshape(-1), *made.score, made.likelihood]).all()

@@ -14,7 +14,7 @@ from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger import FLLedger
-from fabric_fl.reporting.contributions import read_contributions
+from fabric_fl.reporting.contributions import contributions
 from fabric_fl.reporting.pay import pay_rounds
 from fabric_fl.reporting.score_findings import IdleRounds
 from fl_chaincode.records import Merit
@@ -43,7 +43,7 @@ def test_wrong_labels_are_paid_less_and_an_audit_recomputes_it(
     for _, opening in ledger.attestations(TASK, 2):
         assert set(opening.scores) == set(opening.new) == set(ORGANISATIONS)
         assert all(opening.new[name] <= opening.scores[name] for name in ORGANISATIONS)
-    totals = read_contributions(ledger, TASK).totals
+    totals = contributions(ledger.task(TASK), [scored.settlement for scored in ledger.scores(TASK).rounds]).totals
     assert totals[C].contribution < 0.35
     assert totals[C].payment < min(totals[A].payment, totals[B].payment) / 2
     assert sum(round_.paid for round_ in pay_rounds(ledger, ledger.task(TASK), C)) == totals[C].payment

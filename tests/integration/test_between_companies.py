@@ -261,6 +261,7 @@ def test_the_same_search_finds_the_blobs_of_an_http_store_and_doctor_warns(
     for name in FOUNDERS[1:]:  # They follow to an unencrypted store only if they name it.
         named = r"sed -i '/ca: node.org1.example/a\    blobs: http://node.org1.example:8080' network/consortium.yaml"
         companies[name].shell(f"{named}; fabric-fl network up")
+    companies["org2"].variables |= {"https_proxy": PROXY, "http_proxy": PROXY}
     with org1.serving(), hosts["proxy"].all_traffic_captured(tmp_path / "traffic"):
         assert len(companies.train("open", FOUNDERS, patience_s=120)) == 1
         warnings = doctor(org1)
@@ -276,11 +277,12 @@ def test_the_same_search_finds_the_blobs_of_an_http_store_and_doctor_warns(
 
 
 def test_a_store_whose_own_certificate_is_revoked_closes(companies: Companies) -> None:
-    org2, org3 = companies["org2"], companies["org3"]
-    url = f"https://node.org3.example/{digests_of(org3, 'open')[0]}"
-    assert status_of(org2, url, ".network/org2/msp") == "200"
+    org1, org3 = companies["org1"], companies["org3"]
+    (store,) = [record["url"] for record in org3.query("stores:List") if record["msp_id"] == "Org3MSP"]
+    url = f"{store}/{digests_of(org3, 'open')[0]}"
+    assert status_of(org1, url, ".network/org1/msp") == "200"
 
     companies.carry_out("Revocation", org2="org3", **{"ward-7": "client"})
 
-    wait_for(lambda: status_of(org2, url, ".network/org2/msp") == "403", 60)
+    wait_for(lambda: status_of(org1, url, ".network/org1/msp") == "403", 60)
     assert "the store is closed" in org3.shell("fabric-fl network logs blobs-org3").stdout

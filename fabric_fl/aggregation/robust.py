@@ -129,7 +129,6 @@ class Krum(NamedRule):
 
     @classmethod
     def pay_notice(cls, *, is_cumulative: bool) -> str | None:
-        """Return a warning that only one update is paid."""
         harm = ", in full even if it does harm" if is_cumulative else ""
         return f"The rule krum keeps one update in each round, and only that one is paid for training{harm}."
 
@@ -158,7 +157,6 @@ class MultiKrum(Krum):
 
     @classmethod
     def pay_notice(cls, *, is_cumulative: bool) -> str | None:
-        """Return a warning that distant updates are not paid."""
         return (
             "The rule multi-krum excludes the most distant updates of each round, also honest ones, and these are not "
             "paid for training."

@@ -234,7 +234,7 @@ def run(
                 out.text(_LEFT.format(me.msp_id), {"task": task, "left": True})
                 return
             trainers = kind_of(kind).trainers
-            if trainers is None or [*trainers()] != [*require_trainer(COUNTS)]:
+            if trainers is None or next(iter(trainers())) not in require_trainer(COUNTS):
                 resources.close()
                 me, permission = join(kind)
         if own is not None:

@@ -48,7 +48,7 @@ def trainer_for_task(
         from_log: Callable[[Any, Any], Trainer] = import_object(POLICY_TRAINER)
         _require_known_options([from_log], options)
         return from_log(data, holdout)
-    _require_known_options(require_trainer(task.model.kind), options)
+    _require_known_options([*require_trainer(task.model.kind)], options)
     trainer = make_trainer(task.model.kind, load_npz(data), load_npz(holdout, held_out=True), **options)
     if "fit" in options:
         trainer.site = site()  # type: ignore[attr-defined]  # A trainer that takes `fit` has it.

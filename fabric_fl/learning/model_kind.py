@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -79,7 +79,7 @@ class ModelKind:
         holds_out: Whether records are held out for scoring. Otherwise all records are used for training.
         metrics: Whether its trainers compute the metrics of `metrics.py`.
         continues: Whether another task may continue from its newest model.
-        is_counting: Whether organisations send only the initial counts of their records, before another task.
+        is_counting: Whether this is the built-in kind that sends the initial counts. No other kind may set it.
         counts: Version of the rule that protects the initial counts before a task of this kind: 1 reports small counts
             as 0, and 2 rounds randomly to multiples of three.
         exports: Export formats by name.
@@ -89,8 +89,8 @@ class ModelKind:
             one that no trainer would build. Without it, any text is accepted.
         optimizers: `()` returns the names of the optimizers that a task may choose. Without it, any is accepted.
         losses: `()` returns the names of the losses that a task file may choose. Without it, any is accepted.
-        trainers: `()` returns trainer classes, which are called as `trainer(data, holdout, reading=…)`. The first whose
-            library is installed is used.
+        trainers: `()` returns trainer classes, which are called as `trainer(data, holdout, reading=…)`. The next is
+            tried if one raises `LearningUnavailableError`.
         own_code: `(task, site, data, holdout, options)` returns a trainer that calls the organisation's own code, given
             the arguments of `train`.
         adapter: `(trainer, private)` returns the trainer that acts in place of the organisation's, given its private
@@ -119,7 +119,7 @@ class ModelKind:
     architecture: Callable[[str], str] | None = None
     optimizers: Callable[[], Collection[str]] | None = None
     losses: Callable[[], Collection[str]] | None = None
-    trainers: Callable[[], Sequence[Callable[..., Trainer]]] | None = None
+    trainers: Callable[[], Iterable[Callable[..., Trainer]]] | None = None
     own_code: Callable[[Task, Site, Any, Any, Mapping[str, Any]], Trainer] | None = None
     adapter: Callable[[Trainer, Path], Trainer] | None = None
     outputs: Callable[[TrainingTask, ModelBlob, DataSpec, Table], Mapping[str, Array]] | None = None

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, ClassVar
 
 from fabric_fl.learning.model_kind import AnalysisHooks, Export, ModelKind
 from fabric_fl.plugins import import_object
@@ -52,26 +52,20 @@ class Kind:
     replay: str = ""
     own_code: str = ""
 
-    @property
-    def is_analysis(self) -> bool:
-        return self.as_model_kind().is_analysis
-
-    answers = is_analysis
-
-    def fixed(self, trainers: int) -> dict[str, Any]:
-        return self.as_model_kind().fixed(trainers)
+    is_analysis = answers = ModelKind.is_analysis
+    fixed: ClassVar[Callable[..., dict[str, Any]]] = ModelKind.fixed
 
     def as_model_kind(self) -> ModelKind:
         """Return the equivalent `ModelKind`, which imports each piece of code when it is first called."""
         kind, parts = ModelKind(), {part.name: getattr(self, part.name) for part in dataclasses.fields(self)}
         parts |= {name: partial(_call, path) if path else None for name, path in parts.items() if isinstance(path, str)}
-        parts["trainers"] = (lambda: [*map(import_object, self.trainers)]) if self.trainers else None
+        parts["trainers"] = (lambda: map(import_object, self.trainers)) if self.trainers else None
         parts["optimizers"] = (lambda: import_object(self.optimizers)) if self.optimizers else None
         parts["losses"] = (lambda: import_object(self.losses)) if self.losses else None
         if self.follow_up == "":  # No task follows, not even the survival curves of a plan.
             parts["follow_up"] = lambda *_: None
         hooks = AnalysisHooks(**{hook.name: parts.pop(hook.name) for hook in dataclasses.fields(AnalysisHooks)})
-        vars(kind).update(parts, hooks=hooks)
+        vars(kind).update(parts, hooks=hooks, fixed=self.fixed)
         return kind
 
 

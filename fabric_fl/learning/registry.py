@@ -11,8 +11,7 @@ organisation takes part from a program, with a trainer that knows the kind.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, MutableMapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, MutableMapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -161,7 +160,6 @@ def kind_of(name: str) -> ModelKind:
 
 
 def _added_kind(name: str, made: Any) -> ModelKind | None:
-    """Return the kind of model for the object that a plug-in package registers; None if it describes none."""
     if isinstance(made, type) and issubclass(made, ModelKind):
         return made()
     return made.as_model_kind() if isinstance(made, Kind) else import_object(_KIND_OF_ANALYSIS)(name, made)
@@ -216,13 +214,12 @@ def require_optimizer(kind: str, optimizer: str, *, noise: bool = False) -> None
     Raises:
         ModelError: The choice is not supported. The message lists the supported ones (FL-MODEL-OPTION).
     """
-    known = kind_of(kind)
+    known, begins = kind_of(kind), f"a model of the kind {kind}{' with noise' if noise else ''} trains with"
     if noise and known.trainers:
         from fabric_fl.learning.privacy.dp_sgd import OPTIMIZERS
 
-        _require_one_of(OPTIMIZERS, optimizer, f"a model of the kind {kind} with noise trains with", noise)
+        _require_one_of(OPTIMIZERS, optimizer, begins, noise)
     elif known.optimizers:
-        begins = f"a model of the kind {kind}{' with noise' if noise else ''} trains with"
         _require_one_of(known.optimizers(), optimizer, begins, noise)
 
 
@@ -237,10 +234,7 @@ def require_loss(kind: str, loss: str) -> None:
 
 
 def _require_one_of(known: Collection[str], name: str, begins: str, everywhere: bool = False) -> None:
-    """Raise ModelError if the optimizer or loss `name` is not among the `known` ones.
-
-    The message starts with `begins`. Unless `everywhere` is set, it suggests kinds of model that support the name.
-    """
+    """Reject an unknown optimizer or loss. Unless no kind has it (`everywhere`), suggest those that do."""
     if name in known:
         return
     tables = {other: (KINDS[other].optimizers, KINDS[other].losses) for other in (() if everywhere else MODELS)}
@@ -253,7 +247,7 @@ def _require_one_of(known: Collection[str], name: str, begins: str, everywhere: 
     )
 
 
-def require_trainer(name: str) -> Sequence[Callable[..., Trainer]]:
+def require_trainer(name: str) -> Iterable[Callable[..., Trainer]]:
     """Return the trainer classes of a kind of model, the preferred one first.
 
     Raises:
@@ -279,12 +273,13 @@ def make_trainer(kind: str, data: Any, holdout: Any = None, **options: Any) -> T
         ModelError: No trainer is known (FL-MODEL-KIND).
         LearningUnavailableError: The trainer does not run here.
     """
-    *preferred, last = require_trainer(kind)
-    holdout = holdout if kind_of(kind).holds_out else None
-    for trainer in preferred:
-        with suppress(LearningUnavailableError):
-            return trainer(data, holdout, **options)
-    return last(data, holdout, **options)
+    failure: Exception = _missing_part_error(kind, "trainers")
+    for trainer in require_trainer(kind):
+        try:
+            return trainer(data, holdout if kind_of(kind).holds_out else None, **options)
+        except LearningUnavailableError as error:
+            failure = error
+    raise failure
 
 
 def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:

@@ -20,7 +20,7 @@ from fl_chaincode.records import Settlement, Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 if TYPE_CHECKING:
-    from fabric_fl.ledger import FLLedger
+    pass
 
 _NAMED = 5
 """A notice names at most this many organisations, and otherwise counts them."""

@@ -26,8 +26,7 @@ def check_kind(
     """Create a task, train two rounds, use and export the model, and replay the rounds, on a temporary network.
 
     Args:
-        model: The model, as `Participant.create_task` takes it, such as `{"kind": "ridge"}`. Its kind must be built in,
-            or installed.
+        model: The model, as `Participant.create_task` takes it, such as `{"kind": "ridge", "inputs": 2}`.
         data: Each organisation's data, by its name.
         task: Further fields of the task, such as `data`, its schema. An analysis sets its own number of rounds.
         options: Further arguments of `LocalNetwork.train`, such as `holdout`.

@@ -61,8 +61,6 @@ def _linked_pieces(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]
 
 
 class _AnalysisKind(TotalsKind):
-    """What the kinds of all analyses share."""
-
     holds_out = False
     counts = 2
     hooks = AnalysisHooks(
@@ -78,21 +76,17 @@ class StudyKind(_AnalysisKind):
     """An analysis that adds up totals over each organisation's own records."""
 
     hooks = replace(_AnalysisKind.hooks, replay=replay_difference)
+    describe = staticmethod(describe_study)
+    results = staticmethod(study_results)
 
     def __init__(self, study: type[Study]) -> None:
         self.fields = study.options
         self.task = {**MASKED_SUMS, **(_ITERATED if study.iterates else {})}
 
-    def describe(self, request: ModelRequest) -> ModelDescription:
-        return describe_study(request)
-
     def adapter(self, trainer: Trainer, private: Path) -> Trainer:
         from fabric_fl.analyses.jobs.trainer import SumsTrainer
 
         return SumsTrainer(trainer, private)
-
-    def results(self, task: TrainingTask, model: ModelBlob) -> Report:
-        return study_results(task, model)
 
 
 class PredictingKind(StudyKind):

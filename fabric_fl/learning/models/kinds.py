@@ -66,14 +66,25 @@ class KerasKind(_SmallNetwork):
         return TFFTrainer, KerasTrainer
 
     def outputs(self, task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-        from fabric_fl.learning.models.prediction import keras_outputs
+        import numpy as np
 
-        return keras_outputs(task, model, terms, table)
+        from fabric_fl.learning.metrics import to_probabilities
+        from fabric_fl.learning.models.prediction import name_outputs
+        from fabric_fl.learning.tff.model import build_keras_model
+
+        answers = np.asarray(build_keras_model(task.architecture, model)(terms.inputs(table)), np.float64)
+        return name_outputs(terms, to_probabilities(task.loss, answers))
 
     def arrays(self, task: TrainingTask, model: ModelBlob, x: Array) -> Array:
-        from fabric_fl.learning.models.prediction import keras_arrays
+        import numpy as np
 
-        return keras_arrays(task, model, x)
+        from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3
+        from fabric_fl.learning.tff.model import build_keras_model
+        from fabric_fl.learning.tff.stateful import without_state
+
+        build = build_keras_3_model if has_keras_3() else build_keras_model
+        architecture = without_state(task.architecture) or task.architecture  # Each example starts without state.
+        return np.asarray(build(architecture, model).predict(x, verbose=0))
 
     def module(self, task: Task, model: ModelBlob) -> Any:
         from fabric_fl.learning.models.export import keras_module
@@ -105,9 +116,9 @@ class MlpKind(_SmallNetwork):
         return (NumpyTrainer,)
 
     def outputs(self, task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-        from fabric_fl.learning.models.prediction import mlp_outputs
+        from fabric_fl.learning.models.prediction import name_outputs
 
-        return mlp_outputs(task, model, terms, table)
+        return name_outputs(terms, self.arrays(task, model, terms.inputs(table)))
 
     def arrays(self, task: TrainingTask, model: ModelBlob, x: Array) -> Array:
         from fabric_fl.learning.numpy_trainer import probabilities
@@ -149,9 +160,10 @@ class TorchKind(ModelKind):
         return (TorchTrainer,)
 
     def outputs(self, task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-        from fabric_fl.learning.models.prediction import torch_outputs
+        from fabric_fl.learning.metrics import to_probabilities
+        from fabric_fl.learning.models.prediction import name_outputs
 
-        return torch_outputs(task, model, terms, table)
+        return name_outputs(terms, to_probabilities(task.loss, self.arrays(task, model, terms.inputs(table))))
 
     def arrays(self, task: TrainingTask, model: ModelBlob, x: Array, net: Any = None) -> Array:
         from fabric_fl.learning.torch.model import module_outputs

@@ -16,7 +16,6 @@ from fabric_fl.data.schema import Category, Number, Schema
 from fabric_fl.data.table import Table
 from fabric_fl.learning.datasets.convert import Array, array_of
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.metrics import to_probabilities
 from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -124,16 +123,6 @@ def predict_arrays(task: TrainingTask, model: ModelBlob, features: Any, **option
     return outputs
 
 
-def keras_arrays(task: TrainingTask, model: ModelBlob, x: Array) -> Array:
-    """Return a Keras model's outputs for features `[n, …]`. Stateful recurrent layers are reset for each example."""
-    from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3
-    from fabric_fl.learning.tff.model import build_keras_model
-    from fabric_fl.learning.tff.stateful import without_state
-
-    build = build_keras_3_model if has_keras_3() else build_keras_model
-    return np.asarray(build(without_state(task.architecture) or task.architecture, model).predict(x, verbose=0))
-
-
 def prediction_reading(
     task: TrainingTask, data: Any, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> tuple[Schema, ReadingOptions]:
@@ -210,37 +199,7 @@ def _schema_for_prediction(task: TrainingTask) -> DataSpec:
     return terms
 
 
-def mlp_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return an MLP's predictions for a table's records: an array for each class name, or for the target's name."""
-    from fabric_fl.learning.numpy_trainer import probabilities
-
-    return _name_outputs(terms, probabilities(task, model, terms.inputs(table)))
-
-
-def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return a Keras model's predictions for a table's records, as a dict of arrays with one value per record.
-
-    A classifier gives the probabilities of each class, by class name. A regression gives one array, by the target's
-    name.
-    """
-    from fabric_fl.learning.tff.model import build_keras_model
-
-    answers = np.asarray(build_keras_model(task.architecture, model)(terms.inputs(table)), np.float64)
-    return _name_outputs(terms, to_probabilities(task.loss, answers))
-
-
-def torch_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return a PyTorch module's predictions for a table's records, as a dict of arrays with one value per record.
-
-    A classifier gives the probabilities of each class, by class name. A regression gives one array, by the target's
-    name.
-    """
-    from fabric_fl.learning.torch.model import module_outputs
-
-    return _name_outputs(terms, to_probabilities(task.loss, module_outputs(task, model, terms.inputs(table))))
-
-
-def _name_outputs(terms: DataSpec, answers: Array) -> dict[str, Array]:
+def name_outputs(terms: DataSpec, answers: Array) -> dict[str, Array]:
     """Convert a neural network's outputs `[n, …]` to a dict of predictions, each an array `[n]`.
 
     A classifier gives probabilities by class name. A regression gives the target, by its name and in the schema's unit.

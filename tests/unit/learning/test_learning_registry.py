@@ -62,9 +62,20 @@ def test_every_field_of_a_released_kind_reaches_its_model_kind():
     kind = Kind(**values, **lists, **dict.fromkeys(functions, "builtins:abs")).as_model_kind()
 
     assert {name: getattr(kind, name) for name in values} == values
-    assert (kind.optimizers(), kind.losses(), kind.trainers()) == ("/", ".", [int, str])
+    assert (kind.optimizers(), kind.losses(), [*kind.trainers()]) == ("/", ".", [int, str])
     assert {getattr(kind.hooks if name in hooks else kind, name)(-3) for name in functions} == {3}
     assert functions - hooks <= set(vars(ModelKind))
+
+
+def test_a_released_kind_imports_a_trainer_only_in_its_turn_and_keeps_its_own_methods(monkeypatch):
+    class Own(Kind):
+        def fixed(self, trainers):
+            return super().fixed(trainers) | {"rounds": 7}
+
+    monkeypatch.setitem(KINDS, "mine", Own(trainers=("builtins:slice", "fl_absent:Trainer"), everybody=True))
+
+    assert make_trainer("mine", "data", "holdout") == slice("data", "holdout")
+    assert KINDS["mine"].fixed(3) == {"k": 3, "min_updates": 3, "rounds": 7}
 
 
 def test_a_released_kind_can_switch_off_the_curves_that_follow_a_plan():

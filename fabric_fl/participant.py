@@ -670,7 +670,7 @@ class Participant:
         if task is not None and task not in self._setups:
             raise OptionError(
                 f"this object no longer has its data for {task}, or has never had them",
-                remedy=f"Call `train({task!r}, …, remember=True)` first. If the task has ended, that trains nothing.",
+                remedy=f"Call `train({task!r}, data, remember=True)` first. That trains nothing in an ended task.",
             )
         setup = self._setup if task is None else self._setups[task]
         try:

@@ -46,7 +46,7 @@ def read_consortium(environ: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def check_rules(package_id: str, environ: Mapping[str, str]) -> None:
-    """Check that the installed contract code (the rules) has the version in the package ID's label, if there is one.
+    """Check that the installed contract code (the rules) is the release and digest that the package ID names, if any.
 
     Raises:
         ConfigError: The members have approved other rules under this ID.

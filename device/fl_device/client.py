@@ -202,6 +202,7 @@ class Device:
             logger.info("the problem could not be reported: %s", failure)
 
     def _get_json(self, path: str) -> tuple[dict[str, Any], float]:
+        """Send a GET request to the service; return its JSON response and its Retry-After time in seconds."""
         status, pause, content = self._send_request("GET", path)
         if status != http.client.OK:
             raise OSError(f"{status} {content[:200].decode(errors='replace')}")

@@ -356,6 +356,7 @@ def _drop_implausible_numbers(column: dict[str, Any], steps: Float64, keep: npt.
 
 
 def _parse_number_cell(column: dict[str, Any], word: str, unit: Any) -> float:
+    """Parse a cell as a number scaled by 10^decimals; NaN if it is missing, infinity if it is not a number."""
     if not word or word in column["missing"]:
         return np.nan
     if column["low"] < 0:  # If a column cannot be negative, "(12)" or "12-" may mean something else.
@@ -389,6 +390,7 @@ def _parse_category_column(column: dict[str, Any], cells: list[str]) -> Float64:
 
 
 def _parse_category_cell(column: dict[str, Any], word: str) -> float:
+    """Return the numeric code of a cell's category; NaN if it is missing, infinity if it is unknown."""
     if not word:
         return np.nan
     for spelled in (word, without_zeros(word), word.rstrip(".")):

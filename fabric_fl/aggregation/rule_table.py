@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import fields, replace
 from fractions import Fraction
-from typing import get_type_hints
 
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.robust import Krum, Mean, Median, MultiKrum, NamedRule, NormBound, Rule, TrimmedMean
 
 _CLASSES: tuple[type[NamedRule], ...] = (Mean, NormBound, Median, TrimmedMean, Krum, MultiKrum)
 NAMED_RULES = {named.name: named for named in _CLASSES}
+_OPTION_TYPES: Mapping[object, type] = {int: int, "int": int, Fraction: Fraction, "Fraction": Fraction}  # by annotation
 
 
 def robust_rule(spec: Mapping[str, str | int]) -> Rule:
@@ -22,7 +22,7 @@ def robust_rule(spec: Mapping[str, str | int]) -> Rule:
     """
     named, heaviest = NAMED_RULES.get(str(spec.get("rule"))), spec.get("heaviest")
     if named is not None and spec.keys() - {"rule", "heaviest"} == {option.name for option in fields(named)}:
-        types = {name: kind for name, kind in get_type_hints(named).items() if name in spec}
+        types = {option.name: _OPTION_TYPES[option.type] for option in fields(named)}
         if all(isinstance(spec[name], str if kind is Fraction else kind) for name, kind in types.items()):
             rule = named(**{name: kind(spec[name]) for name, kind in types.items()}).build()
             if "heaviest" not in spec:

@@ -232,6 +232,7 @@ class StartStream:
 
 @lru_cache(maxsize=4)  # a task's models, and its states, all begin with the same bytes
 def _parse_header_and_layout(text: bytes) -> tuple[Header, Layout, tuple[str, ...]]:
+    """Parse a safetensors header; return it, its tensors' names and shapes, and the names of any optimiser arrays."""
     header = decode_header(text)
     return header, *read_layout(header)
 

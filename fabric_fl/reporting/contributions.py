@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, in_words
@@ -18,9 +17,6 @@ from fabric_fl.reporting.validators import DRAWN
 from fl_chaincode.incentives.standing_rule import AVERAGE, MIN_SCORERS
 from fl_chaincode.records import Settlement, Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
-
-if TYPE_CHECKING:
-    pass
 
 _NAMED = 5
 """A notice names at most this many organisations, and otherwise counts them."""

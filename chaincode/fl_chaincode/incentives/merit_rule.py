@@ -6,8 +6,9 @@ Each kind is summed over the task in an `Account`, and divided by the sum of the
 scorers disagree, the larger the *doubt*, which pulls that ratio towards 1. The two ratios give the contribution
 (`grade`), by which trainers are paid: an integer, where 1,000,000 is average.
 
-All medians are upper medians, which a minority of scorers cannot move outside the range of the honest scores. The
-constants come from the simulation in `bench/pay`. Audits recompute old settlements, so new constants need a new rule.
+All medians are upper medians. A minority of one update's scorers cannot move its score outside the range of the honest
+scores; if it has only two scorers, either can raise it. The constants come from the simulation in `bench/pay`.
+Audits recompute old settlements, so new constants need a new rule.
 """
 
 from collections.abc import Iterable, Mapping

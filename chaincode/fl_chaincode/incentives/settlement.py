@@ -2,8 +2,9 @@
 
 An *opening* holds one validator's revealed scores and metrics. A round's *share* is its part of the reward budget. The
 rule ``leave-one-out`` divides the share by the round's median scores. Under ``merit`` and ``standing``, scores add up
-over the task (merit_rule.py, standing_rule.py) to each trainer's contribution (`grade`), which divides the share, so
-rounds are settled in order. `Head.unsettled` lists the unpaid rounds, and `Task.sponsor` is the creator.
+over the task (merit_rule.py, standing_rule.py) to each trainer's contribution (`grade`), which divides what is left
+after the validators' pay. So rounds are settled in order. `Head.unsettled` lists the unpaid rounds, and
+`Task.sponsor` is the creator.
 """
 
 from collections.abc import Mapping, Sequence

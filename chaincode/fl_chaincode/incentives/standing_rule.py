@@ -4,7 +4,7 @@ A single round's scores are mostly noise once the model has nearly converged. So
 accumulates its scores (`credit`), the average scores of the same rounds (`mean`), and the validators' disagreement
 (`doubt`). Its contribution (`grade`) is credit / mean, pulled towards average by doubt; 1,000,000 is average.
 
-A score is the upper median of the other organisations' scores, which a minority cannot move outside the honest range.
+A score is the upper median of the other organisations' scores. If there are only two, either can raise it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

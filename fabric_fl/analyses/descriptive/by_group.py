@@ -104,6 +104,7 @@ class Groups(MultiRoundStudy):
 
     @property
     def _totals_per_round(self) -> tuple[int, int, int]:
+        """Return how many numbers an organisation sends in each round of a Table 1: counts, sums, and rank sums."""
         groups, numbers = levels(self.by), len(self.numbers)
         counted = self._group_count_totals + (numbers * CELLS + 1 if self.version >= OF_PATIENTS else 0)
         return counted, groups * (3 * numbers + len(self.values)) + numbers * groups * CELLS, numbers * (groups + 1)

@@ -246,6 +246,7 @@ def _kruskal_wallis_p(people: Float64, ranks: Float64, squares: float) -> float 
 
 
 def _independence_p(counts: Float64) -> float | None:
+    """Return the p-value of Pearson's chi-squared test, or Fisher's for two by two, for `[groups, levels]`."""
     counts = counts[:, counts.any(axis=0)]
     if len(counts) < 2 or counts.shape[1] < 2:
         return None

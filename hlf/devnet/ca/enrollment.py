@@ -115,6 +115,7 @@ def _read_csr(request: Request) -> x509.CertificateSigningRequest:
 
 
 def _attribute_requests(request: Request) -> list[tuple[str, bool]] | None:
+    """Return (name, is optional) for each attribute that an enrolment asks to have in its certificate, or None."""
     objects = request.objects("attr_reqs")
     if objects is None:
         return None

@@ -67,7 +67,7 @@ def test_every_field_of_a_released_kind_reaches_its_model_kind():
     assert functions - hooks <= set(vars(ModelKind))
 
 
-def test_a_released_kind_imports_a_trainer_only_in_its_turn_and_keeps_its_own_methods(monkeypatch):
+def test_make_trainer_imports_a_released_kinds_fallback_only_if_needed_and_a_subclass_keeps_its_methods(monkeypatch):
     class Own(Kind):
         def fixed(self, trainers):
             return super().fixed(trainers) | {"rounds": 7}

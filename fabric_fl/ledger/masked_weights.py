@@ -64,7 +64,7 @@ class MaskedTasks:
 
         A task that ends before it has published any aggregate need not be checked for differencing attacks.
         """
-        return type(self)(self._ledger, (task for task in self.tasks if task.id != ended))
+        return type(self)(self._ledger, (task for task in self.tasks if task.id != ended), self._same_populations)
 
     def exposed(self, task: Task, *, use_weights: bool = True) -> tuple[ExposedUpdate, ...]:
         """Return the members' updates that a differencing attack on a secure aggregation task would reveal.

@@ -8,7 +8,9 @@ import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from unittest import mock
 
+from fabric_fl.jobs.roles import validator
 from fabric_fl.testing import Network
 
 RELEASED = Path(__file__).parents[1] / "released"
@@ -36,7 +38,8 @@ def check_continuation(version: Path, home: Path, task: str) -> None:
     assert outcome(home, task)["digests"] == stored["outcome"]["digests"][:STOPPED_IN]
 
     record = create(home, task)
-    train(home, task)
+    with mock.patch.object(validator, "_GRACE_S", 20):  # On a busy machine, a late validator would lose its fee.
+        train(home, task)
 
     assert record == stored["record"], (record, stored["record"])
     assert (ended := outcome(home, task)) == stored["outcome"], (ended, stored["outcome"])

@@ -29,11 +29,7 @@ Everything is set in the environment:
 
 
 def read_consortium(environ: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the MSP IDs of the consortium's organisations, from the environment variable FL_CONSORTIUM.
-
-    Raises:
-        ConfigError: The variable is missing or empty, lists an ID twice, or lists something that is not an MSP ID.
-    """
+    """Return the MSP IDs of the consortium's organisations, from FL_CONSORTIUM; raise `ConfigError` if invalid."""
     names = [name.strip() for name in environ.get(CONSORTIUM, "").split(",")]
     if names == [""]:
         raise ConfigError(f"{CONSORTIUM} is not set: the MSP ids of all organisations, as Org1MSP,Org2MSP,Org3MSP")
@@ -53,7 +49,7 @@ def check_rules(package_id: str, environ: Mapping[str, str]) -> None:
     """
     label = package_id.partition(":")[0]
     named, installed = label.rpartition("_")[2], release.version_of(release.rules_digest())
-    # Up to 0.3.0, `network up` gave every contract the version 1.0, and ran whichever rules were installed.
+    # `fabric-fl network up` of releases up to 0.3.0 labels all code 1.0, so that label cannot be for this release.
     if named == "1.0" and _STARTED_BY_UP in environ:
         raise ConfigError(
             f"{label} was approved for the rules of an earlier release, and {release.RELEASE} is installed now; "
@@ -67,11 +63,7 @@ def check_rules(package_id: str, environ: Mapping[str, str]) -> None:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the chaincode server, which answers the calls of Fabric peers, until the process is asked to stop.
-
-    Returns:
-        The exit status: 0 after an orderly end, 1 for a setting that is missing or wrong.
-    """
+    """Serve peers' calls until the process is stopped; return the exit status, 1 for a missing or wrong setting."""
     parser = argparse.ArgumentParser(
         prog="fl-chaincode", description=HELP, formatter_class=argparse.RawDescriptionHelpFormatter
     )

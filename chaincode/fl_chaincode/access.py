@@ -1,7 +1,7 @@
 """Access control: check the caller's certificate and roles, and its organisation's status on the ledger.
 
-A certificate revoked at the authority still signs until every peer has the revocation list, so the participant's own
-status on the ledger is checked as well.
+A revoked certificate is accepted until every peer has the revocation list, so the organisation's status on the ledger
+is checked as well.
 """
 
 from fl_chaincode.args import MSP_ID, quote_safely

@@ -50,8 +50,6 @@ def invalid(what: str, form: str) -> FLError:
 class Form(Generic[T]):
     """A decoder of one value, together with the JSON Schema of what it accepts.
 
-    Called with a `Probe` instead of a value, it records that schema in the probe, from which fl:Describe is built.
-
     Args:
         decode: function that returns the decoded value, or raises FLError.
         schema: the JSON Schema of the accepted values.
@@ -132,7 +130,7 @@ def elements_in_hex(count: int) -> Form[str]:
 
 
 class _Choice(Form[str]):
-    """A decoder that accepts only the given strings. A `Probe` gets each of them in turn, one for each run."""
+    """A decoder that accepts only the given strings. With a `Probe`, it returns the one that the probe is trying."""
 
     def __init__(self, choices: tuple[str, ...]) -> None:
         listed = ", ".join(choices) if len(choices) <= 10 else f"{len(choices)} words that fl:Describe lists"
@@ -156,10 +154,7 @@ def one_of(*choices: str) -> Form[str]:
 
 
 class Fields:
-    """A decoder for the fields of a JSON object. Each field is taken once, and a field that is left over is rejected.
-
-    A context manager: leaving it checks that nothing is left over.
-    """
+    """A decoder of a JSON object's fields. Leaving its `with` block rejects any field that was not taken."""
 
     def __init__(self, what: str, value: Any) -> None:
         self._what = what
@@ -197,7 +192,7 @@ class Fields:
 
     def __contains__(self, field: str) -> bool:
         if self._probe is not None:
-            self._optional.append(field)
+            self._optional.append(field)  # A decoder tests only for optional fields; True makes it decode this one.
             return True
         return field in self._left
 

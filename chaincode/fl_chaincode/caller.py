@@ -28,11 +28,7 @@ class Caller:
 
     @classmethod
     def from_creator(cls, creator: bytes) -> Self:
-        """Build the caller from the serialised identity (MSP ID and certificate) in a transaction proposal.
-
-        Raises:
-            ValueError: if it is not an X.509 identity.
-        """
+        """Build the caller from a proposal's serialised identity; raise `ValueError` if it is not an X.509 one."""
         from fabric_protos.msp import identities_pb2
         from google.protobuf.message import DecodeError
 
@@ -44,11 +40,7 @@ class Caller:
 
     @classmethod
     def from_certificate(cls, msp_id: str, pem: bytes) -> Self:
-        """Build the caller from an MSP ID and an X.509 certificate in PEM format.
-
-        Raises:
-            ValueError: if it is not an identity, or its attributes are malformed.
-        """
+        """Build the caller from an MSP ID and an X.509 certificate in PEM; raise `ValueError` if it is malformed."""
         from cryptography import x509
         from cryptography.x509.oid import NameOID
 

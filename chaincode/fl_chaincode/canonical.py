@@ -11,16 +11,12 @@ from typing import Any, NoReturn
 
 from fl_chaincode.errors import FLError
 
-MAX_INTEGER = 2**53 - 1  # beyond it JSON readers that keep numbers as doubles disagree
+MAX_INTEGER = 2**53 - 1  # JSON parsers that store numbers as doubles round larger integers
 MAX_DEPTH = 16
 
 
 def encode(value: Any) -> bytes:
-    """Encode a value made of dict, list, tuple, str, int, bool and None as canonical JSON bytes.
-
-    Raises:
-        FLError: FL-JSON-INVALID for anything else, at any depth.
-    """
+    """Encode a value made of dict, list, tuple, str, int, bool and None as canonical JSON; else raise `FLError`."""
     _check_canonical_value(value, 0)
     text = json.dumps(value, ensure_ascii=False, allow_nan=False, sort_keys=True, separators=(",", ":"))
     return text.encode()

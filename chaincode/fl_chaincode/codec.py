@@ -1,7 +1,7 @@
 """The base classes of ledger records: frozen data classes that map field by field to canonical JSON.
 
-Compatibility law: a field is never removed and never changes its meaning; a new one has a default; a record of another
-schema, or with a field that this version does not know, is refused.
+So that stored records stay readable, a field is never removed and never changes its meaning, and a new field has a
+default. A record with another schema version, or with a field that this version does not know, is rejected.
 """
 
 import dataclasses
@@ -35,11 +35,7 @@ class Value:
 
     @classmethod
     def from_json(cls, value: Any) -> Self:
-        """Read a JSON object that `to_json` wrote.
-
-        Raises:
-            FLError: FL-RECORD-SCHEMA where a field is missing or not known.
-        """
+        """Read a JSON object that `to_json` wrote; raise `FLError` if a field is missing or unknown."""
         known = cls.__dataclass_fields__.keys()  # type: ignore[attr-defined]
         # This quick test skips the slower check if all fields are known, and only those in `ABSENT` are missing.
         if not isinstance(value, dict) or not value.keys() <= known or (known - value.keys()).difference(cls.ABSENT):

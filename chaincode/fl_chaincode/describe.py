@@ -1,7 +1,7 @@
 """Build the response of fl:Describe, the contract's schema, from the decoders and types that calls really use.
 
-Its form is that of Fabric's contract metadata (contracts, transactions, parameters, components), with what Fabric's
-does not have: roles, keys and error codes.
+It follows Fabric's contract metadata (contracts, transactions, parameters, components), and adds roles, ledger keys and
+error codes.
 
 References:
     https://hyperledger.github.io/fabric-chaincode-node/main/api/contract-schema.json

@@ -34,10 +34,10 @@ def dispatch(
         caller: the identity of the proposal's creator.
         function: contract and function, as in ``rounds:Read``.
         arguments: the rest of the call's arguments.
-        consortium: the organisations that this process's operator has configured, for consortium:Init.
+        consortium: the MSP IDs in the environment variable FL_CONSORTIUM, which consortium:Init writes to the ledger.
 
     Raises:
-        FLError: where the call is refused; what has been put into the state must then be discarded.
+        FLError: if the call is rejected; any writes to the state must then be discarded.
     """
     entry = FUNCTIONS.get(function)
     if entry is None:

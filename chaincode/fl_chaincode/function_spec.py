@@ -36,7 +36,8 @@ class Write:
         owner: whether the caller's organisation must be registered and not suspended. Unlike `active`, this admits a
             withdrawn organisation, which may still spend its tokens.
         optional: how many of the last arguments may be left out.
-        configured: whether the implementation also gets the consortium's members, as this process's operator set them.
+        configured: whether the implementation gets, as its last argument, the MSP IDs in this chaincode process's
+            environment variable FL_CONSORTIUM. consortium:Init writes them to the ledger as the first members.
         prefetch: a function that gets the caller and the decoded arguments, and returns the keys that the
             implementation always reads, so that one request to the peer fetches them all.
     """

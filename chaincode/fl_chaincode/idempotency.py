@@ -8,12 +8,7 @@ from fl_chaincode.errors import FLError
 
 
 def check_same(stored: Record, request: Any) -> None:
-    """Reject a request whose ID was already used with different content.
-
-    Args:
-        stored: the record that the first request with this id made.
-        request: the new request, a data class whose fields all exist in `stored`.
-    """
+    """Reject a repeated request (a data class) if a field differs from `stored`, the first request's record."""
     for field in dataclasses.fields(request):
         if getattr(stored, field.name) != getattr(request, field.name):
             raise FLError("FL-CONFLICT", f"the request {request.request_id} was made with another {field.name}")

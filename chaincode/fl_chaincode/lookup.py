@@ -43,7 +43,7 @@ def round_record(state: KeyReader, task_id: str, number: int) -> Round:
     """Return a round as stored on the ledger, where its status stays OPEN even after all trainers have submitted."""
     stored = state.get(Round, task_id, number)
     if stored is None:
-        task(state, task_id)
+        task(state, task_id)  # This raises the clearer error if the task itself is unknown.
         raise FLError("FL-ROUND-UNKNOWN", f"task {task_id} has no round {number}")
     return stored
 
@@ -130,6 +130,6 @@ def model(state: KeyReader, task_id: str, j: int) -> Model:
     """Read the record of a task's j-th committed model; raise `FLError` if the task or the model is unknown."""
     stored = state.get(Model, task_id, j)
     if stored is None:
-        task(state, task_id)
+        task(state, task_id)  # This raises the clearer error if the task itself is unknown.
         raise FLError("FL-MODEL-UNKNOWN", f"task {task_id} has no model {j}")
     return stored

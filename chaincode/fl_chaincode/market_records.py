@@ -1,4 +1,4 @@
-"""The records of compute fees and of the market; docs/market.md has their states."""
+"""The ledger records of the market, where organisations buy compute jobs with tokens and sell tokens for money."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -14,14 +14,14 @@ OPEN, TAKEN, WITHDRAWN, CANCELLED = "open", "taken", "withdrawn", "cancelled"
 class PriceList(Record):
     """``market/prices/<provider>``: ``{"provider","version","services":{name:int},"description"}``.
 
-    What one unit of each service costs now, in tokens.
+    A provider's current price, in tokens, for one unit of each compute service.
     """
 
     PREFIX = "market/prices"
     KEY = ("provider",)
 
     provider: str
-    version: int  # counts the publications
+    version: int  # how often the provider has published its prices
     services: Mapping[str, int]
     description: str
 
@@ -87,7 +87,7 @@ class Offer(Record):
     terms: str  # how the money is to be paid
     status: str  # open | taken | settled | withdrawn | cancelled
     buyer: str | None
-    reference: str | None  # under which the money is paid; the buyer names it, the seller confirms it
+    reference: str | None  # of the money payment outside the ledger; the buyer sets it, the seller confirms it
     cancelled_by: tuple[str, ...]  # which of the seller and the buyer have asked to cancel
     ended_by: str | None
 

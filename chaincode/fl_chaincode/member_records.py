@@ -47,7 +47,7 @@ class Motion(Record):
     `subject` is an organisation, or for ``cancel`` a task. A motion to admit an organisation to the channel, or to
     dismiss it, may have two more fields. `attachment` holds details such as the organisation's request to join.
     `signatures` holds the administrators' signatures on the channel configuration update, by MSP ID. A motion to admit
-    a guest also has `operator`, the member whose peer the guest uses.
+    a guest, an organisation without its own peer, also has `operator`: the member whose peer the guest uses.
     """
 
     PREFIX = "motion"
@@ -145,8 +145,8 @@ class Budget(Record):
 
     ``{"participant","purpose","epsilon":"3","delta":"0.00001","spent":[int],"recalled":[int]}``
 
-    `spent` has one Rényi divergence, in billionths, for each order in `privacy_accountant.ORDERS`. `recalled` is the
-    part of `spent` that the ledger lost in a restore from a backup and the organisation reported again; absent if none.
+    `spent` is the privacy loss so far: a Rényi divergence, in billionths, for each order in the accountant's `ORDERS`.
+    Restoring the ledger from a backup loses charges; `recalled` is the part of `spent` that was reported again since.
     """
 
     PREFIX = "privacy"

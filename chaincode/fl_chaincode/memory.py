@@ -103,11 +103,7 @@ class MemoryLedger:
         return MemoryState(self._committed, self._history, self.height)
 
     def endorse(self, caller: Caller, function: str, *arguments: str) -> Transaction:
-        """Simulate a contract call and return its result with its reads and writes, without committing it.
-
-        Raises:
-            FLError: where the rules refuse it.
-        """
+        """Simulate a call without committing it; return its result, reads and writes, or raise `FLError`."""
         state = self.state()
         return Transaction(dispatch(state, caller, function, arguments, self.consortium), state)
 
@@ -134,11 +130,7 @@ class MemoryLedger:
         return valid
 
     def submit(self, caller: Caller, function: str, *arguments: str) -> bytes:
-        """Execute a call and commit it in a new block.
-
-        Raises:
-            FLError: where the rules refuse it.
-        """
+        """Execute a call and commit it in a new block; raise `FLError` if the contract rejects it."""
         with self._lock:
             transaction = self.endorse(caller, function, *arguments)
             self.commit(transaction)
@@ -155,7 +147,7 @@ class MemoryLedger:
 
 @dataclass(frozen=True)
 class MemoryContract:
-    """The contract as one caller's client sees it."""
+    """A client that calls the contract on an in-memory ledger as one fixed caller."""
 
     ledger: MemoryLedger
     caller: Caller

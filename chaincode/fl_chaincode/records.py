@@ -188,7 +188,7 @@ class Round(Record):
         refused: in an aborted round, the trainers whose update a quorum of abort votes called invalid, each with an
             error code. For a committed round, the `Model` record lists the rejected updates.
         groups: the masking groups of a masked round, ``[[msp]]``. A group is selected and summed whole or not at all.
-        turns: under the scoring rules ``merit`` and ``standing``, how often each trainer was selected before.
+        turns: how often each trainer was selected before; only if the task's scores are cumulative (`ScoringSpec`).
         sending: ``"sealed"`` if an unmasked task sends updates in one transaction; unrelated to the status ``sealed``.
     """
 
@@ -315,7 +315,7 @@ class Attestation(Record):
         model: the digest of the new model.
         state: the digest of the server optimiser's new state.
         fetched: the digests of the updates that the validator could download.
-        proof: a hash that shows that the validator knew the digest of the summed updates.
+        proof: a hash over its MSP ID and the summed updates' digest, which it cannot copy from another validator.
         score_commitment: the hash of the scores that it reveals after the commit; null if it gives none.
     """
 
@@ -373,7 +373,7 @@ class RevokedDeclaration(TypedDict):
     j: int
 
 
-Mark = RevokedDeclaration  # the name in earlier versions
+Mark = RevokedDeclaration  # an alias that released programs import
 
 
 @dataclass(frozen=True)
@@ -421,7 +421,7 @@ class Settlement(Record):
     Under the scoring rules ``merit`` and ``standing``, `scores` are derived from upper medians instead, and a masking
     group has one score, under its first member's name, or none if it is the only group in the model. These rules add
     ``"grades":{msp:int}``: each contribution to the task so far, where 1,000,000 is average. ``standing`` also adds
-    ``"gain":int``, the lower median of the scorers' sums over all updates. Under other rules both fields are absent.
+    ``"gain":int``, the lower median of each scorer's total of its scores. Other rules have neither field.
     """
 
     ABSENT = ("gain", "grades")

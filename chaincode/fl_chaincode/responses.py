@@ -110,8 +110,8 @@ class Revealed(Answer):
     """What is needed to fetch one update.
 
     Attributes:
-        digest: SHA-256 of the blob.
-        size: The blob's size in bytes.
+        digest: SHA-256 of the update's file, which is stored outside the ledger.
+        size: that file's size in bytes.
     """
 
     digest: str

@@ -115,10 +115,10 @@ def _cached_keys(_call: tuple[str, ...]) -> dict[str, None]:
 
 
 class FLChaincode:
-    """The contract, as `hlf.chaincode.serve` takes it.
+    """The handler of contract calls, to be passed to `hlf.chaincode.serve`.
 
     Args:
-        consortium: The organisations that this process's operator configured, for consortium:Init.
+        consortium: The MSP IDs in the environment variable FL_CONSORTIUM, which consortium:Init writes to the ledger.
     """
 
     def __init__(self, consortium: Sequence[str]) -> None:

@@ -54,14 +54,11 @@ Run `fabric-fl masks rehearse TASK`, which checks each member's masks.
 """
 
 BLAMELESS = (KRUM_EXCLUDED, GROUP_INCOMPLETE)
-"""The codes of refusals that are not the fault of the update's sender."""
+"""The codes with which validators exclude an update through no fault of its sender."""
 
 
 class Options(Value):
-    """The base class of task settings whose fields depend on the chosen method, such as the aggregation rule.
-
-    The fields that the method does not use are None, and absent from the JSON.
-    """
+    """The base class of settings whose fields depend on the chosen method; unused ones are None and not stored."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the options as a JSON object, omitting those that are None."""
@@ -112,7 +109,7 @@ class TrainingSpec(Value):
     mu: Decimal | None = None  # how strongly fedprox pulls the weights back to the round's model
     decay: Fraction | None = None  # the learning rate is multiplied by it after every `decay_every` models
     decay_every: int | None = None
-    v: int | None = None  # the version of scaffold's correction; unset in tasks that have the first
+    v: int | None = None  # the version of scaffold's drift correction; None means version 1
 
     @property
     def settings(self) -> tuple[tuple[str, str], ...]:
@@ -126,7 +123,7 @@ class ServerSpec(Options):
 
     `step` is its name, such as ``fedadam``. `STEPS` lists the further settings that each optimiser requires. All
     of these are decimal text. The optional `statistics` lists the positions of the model's tensors that are running
-    statistics, which get the plain mean instead of this step.
+    statistics, as in batch normalisation, which get the plain mean instead of this step.
     """
 
     step: str
@@ -158,7 +155,7 @@ class QuantisationSpec(Value):
 
 
 def narrow_bits(*, is_masked: bool) -> int:
-    """Return the only value below 32 that a task's `bits` can have."""
+    """Return the reduced width, in bits, that a task may choose for its updates' values instead of 32."""
     return 16 if is_masked else 8
 
 
@@ -301,7 +298,7 @@ class CrossingSpec(Value):
 
 
 STOP_RULE = 2
-"""The version of the stop rule that reads a metric's digits; see metric_digits.py."""
+"""The version of early stopping (`stop.v`) that compares extreme metrics by significant digits; see `StopSpec`."""
 
 
 @dataclass(frozen=True)
@@ -321,7 +318,7 @@ class StopSpec(Value):
     target: int | None  # stop when a model is at least as good
     patience: int | None  # stop after this many models in a row without improvement
     min_delta: int  # the smallest gain that counts as an improvement
-    v: int | None = None  # without it, only millionths are compared
+    v: int | None = None  # if None, metrics are compared only as whole millionths
 
 
 @dataclass(frozen=True)
@@ -395,9 +392,9 @@ class Task(Record):
     metrics: tuple[str, ...] | None = None  # SDK: what validators measure besides the loss
     worst: int | None = None  # SDK: validators do not attest a model whose loss grew by more than this factor
     privacy: PrivacySpec | None = None  # DP-SGD, charged to the trainers' privacy budgets for the purpose
-    crossing: CrossingSpec | None = None  # a linked analysis: each party has different columns, or none
+    crossing: CrossingSpec | None = None  # a linked analysis: parties hold different columns about the same people
     worth: str | None = None  # SDK: "none" omits the final comparison with each organisation's own model
-    series: str | None = None  # the first analysis, which this one repeats: see repeated_analyses.py
+    series: str | None = None  # for a repeated analysis, the ID of the task of its first run
     seed: int | None = None  # replaces the ID as the seed of public random choices; see `lot`
     own: tuple[str, ...] | None = None  # SDK: name patterns of the weights that each trainer keeps for itself
     sending: str | None = None  # "sealed": an update takes one transaction instead of commit and reveal

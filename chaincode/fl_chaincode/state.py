@@ -16,12 +16,9 @@ R = TypeVar("R", bound=Record)
 
 
 class Modification(NamedTuple):
-    """One committed write to a key.
+    """One committed write to a key: the transaction's ID, the value (None for a deletion) and the timestamp.
 
-    Attributes:
-        transaction: the transaction's ID.
-        value: what was written; None for a deletion.
-        timestamp_ms: the client's unverified timestamp, on which no decision depends.
+    The client sets the timestamp and no peer verifies it, so no decision depends on it.
     """
 
     transaction: str

@@ -2,6 +2,9 @@
 
 Each docstring gives the record's key and JSON, where `msp` is an MSP ID. `j` numbers a task's models, and the `sponsor`
 is its creator. A field in `ABSENT` is omitted from the JSON while it is None.
+
+A trainer's `approval` is an HMAC of the text, describing what the task discloses, that a person at its organisation
+read and approved. The organisation keeps the text and the HMAC's key, to prove to an auditor what it approved.
 """
 
 from collections.abc import Mapping
@@ -33,10 +36,10 @@ class Head(Record):
     j: int  # how many models are committed
     model: str  # digest of model j, from which the current round starts
     state: str | None  # digest of the server optimiser's state; null for the initial model
-    unsettled: tuple[int, ...]  # committed rounds without a settlement, ascending
-    counted: int = 0  # the models up to this one have been judged by the stop rule
-    best: int | None = None  # the best value of its metric among them
-    best_j: int | None = None  # the first model that had it
+    unsettled: tuple[int, ...]  # in ascending order
+    counted: int = 0
+    best: int | None = None
+    best_j: int | None = None  # the earliest model, if several are equally good
     stopped: str | None = None  # once it is set, no further round opens
 
 
@@ -60,7 +63,7 @@ class Cancellation(Record):
 class Join(Record):
     """``join/<task>/<msp>``: ``{"task","participant","approval"}``: a trainer has joined a task that waits for it.
 
-    `approval` is an HMAC of the page on which the organisation approved the task; absent if it gave none.
+    `approval` is the HMAC of the text that the organisation approved (see the module docstring); it is optional.
     """
 
     PREFIX = "join"
@@ -91,9 +94,9 @@ class Masking(Record):
 
     Attributes:
         public: its X25519 public key for this task, as 64 hex digits.
-        num_examples: its weight in every round.
+        num_examples: the weight of its update in every round's average.
         table: the version of its data, which rises when it has new patients (see repeated_analyses.py); absent for 1.
-        approval: an HMAC of the page on which the organisation approved the task; absent if it gave none.
+        approval: the HMAC of the text that the organisation approved (see the module docstring); it is optional.
     """
 
     PREFIX = "masking"
@@ -137,8 +140,8 @@ class Charge(Record):
 
     ``{"task","participant","j","again"}``
 
-    `again` is the latest round in which that model was charged once more, because the trainer had lost its update;
-    otherwise it is absent.
+    Each model is charged once, since a trainer resends the same noisy update if a round is repeated. A trainer that has
+    lost that update needs new noise, and pays with privacy:PayAgain. `again` is the latest round in which it did so.
     """
 
     PREFIX = "charge"
@@ -157,8 +160,8 @@ class Rehearsal(Record):
 
     ``{"task","number","participant","masked","secrets":{msp:hex}}``
 
-    `masked` holds little-endian 32-bit numbers as hex digits. `secrets` are the test's secrets that the trainer shared
-    with each other member; they are absent unless it has published them, because the masks did not sum to zero.
+    `masked` holds little-endian 32-bit numbers in hex; the trainers' values sum to zero if their masks are correct.
+    If they do not, the trainer can publish `secrets`, its pairwise secrets for this test, to show whose mask is wrong.
     """
 
     PREFIX = "rehearsal"
@@ -178,8 +181,9 @@ class Exchange(Record):
 
     ``{"task","round","number","organisation","digests":{name:hash},"sizes":{name:int}}``
 
-    `number` is the step. Digests and sizes are keyed by message name. A name ends with the party numbers of the
-    message's authors: parties 1 and 3 both write ``sums.13``.
+    `number` is the step. Digests and sizes are keyed by message name. The four parties are numbered 0 to 3 in the order
+    of `hashes.party_rank`. A name ends with the numbers of its authors: parties 1 and 3 each compute ``sums.13``, so
+    that a wrong message shows as a difference between their digests.
     """
 
     PREFIX = "exchange"

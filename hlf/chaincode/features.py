@@ -6,7 +6,7 @@ from fabric_protos.peer import chaincode_pb2
 from google.protobuf.message import DecodeError
 
 DEFAULT_BATCH_SIZE = 100  # records per batch, if a peer offers batches without a size
-QUERY_ONLY_DECORATION = "asks"  # The embedded ledger, devnet, marks calls whose read/write set it discards.
+QUERY_ONLY_DECORATION = "asks"  # marks a call as a query; only hlf.devnet, the stand-in for a Fabric network, sets it
 
 
 @dataclass(frozen=True, slots=True)

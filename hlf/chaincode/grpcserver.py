@@ -35,7 +35,7 @@ def new_server(
         refusal = unknown
 
     theirs = cygrpc.AioServer
-    cygrpc.AioServer = Server  # `grpc.aio.server` has no parameter for it
+    cygrpc.AioServer = Server  # `grpc.aio.server` cannot be given a class, so swap grpcio's own for this one call.
     try:
         return grpc.aio.server(interceptors=interceptors, options=options)
     finally:

@@ -131,10 +131,7 @@ class Handler:
             execute(self._chaincode, transaction, message, features)
 
     def _release_finished_transaction(self, key: tuple[str, str]) -> None:
-        """Stop tracking a finished transaction, and free its slot under the concurrency limit.
-
-        If this handler is closing and no other transaction is running, the stream to the peer is ended.
-        """
+        """Free a finished transaction's slot, and end the stream to the peer if it was the last one after `close`."""
         del self._transactions[key]
         self._admission.leave()
         if self._closing and not self._transactions:

@@ -94,10 +94,7 @@ def check_bookmark(bookmark: str, start: str, end: str) -> str:
 
 
 def _check_composite_key_part(part: str) -> None:
-    """Raise `InvalidKeyError` unless a composite key's object type or attribute is valid.
-
-    It must be a non-empty string that UTF-8 can encode, without U+0000 or U+10FFFF.
-    """
+    """Raise `InvalidKeyError` unless the part is a non-empty string, valid in UTF-8, without U+0000 or U+10FFFF."""
     _check_key_text(part, "a part of a composite key")
     if LAST in part:
         raise InvalidKeyError("a part of a composite key may not hold U+10FFFF")

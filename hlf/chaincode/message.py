@@ -8,7 +8,7 @@ Message = Any  # protos.ChaincodeMessage; the bindings ship without types
 ChaincodeMessage = chaincode_shim_pb2.ChaincodeMessage
 
 MAX_MESSAGE_BYTES = 100 * 1024 * 1024  # the limit of Fabric's own chaincode streams, both ways
-MAX_PAYLOAD_BYTES = MAX_MESSAGE_BYTES - 64 * 1024  # leaves room for what surrounds a payload
+MAX_PAYLOAD_BYTES = MAX_MESSAGE_BYTES - 64 * 1024  # leaves room for the message's other fields
 
 
 def type_name(message_type: int) -> str:

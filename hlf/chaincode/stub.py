@@ -101,11 +101,7 @@ class Stub(Unsupported):
         return self._features.get_multiple > 0
 
     def get_states(self, names: Sequence[str]) -> list[bytes | None]:
-        """Read several keys, in as few requests as the peer allows.
-
-        Returns:
-            One value per key, in the same order; None if nothing is committed under a key.
-        """
+        """Return the values of several keys in order, None for a missing one, in as few requests as the peer allows."""
         names = [keys.check_key(name) for name in names]
         size = self._features.get_multiple
         if not size:
@@ -195,9 +191,6 @@ class Stub(Unsupported):
             name: The other chaincode's name.
             args: Its arguments, starting with the name of the function.
             channel: The other chaincode's channel, or "" for this one. On another channel, the call can only read.
-
-        Returns:
-            The other chaincode's status, message and payload.
 
         Raises:
             PeerError: The peer could not run the other chaincode.

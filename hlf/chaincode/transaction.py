@@ -74,12 +74,7 @@ class Transaction:
         return functools.partial(self._wait_for_reply_payload, answer)
 
     def _wait_for_reply_payload(self, answer: _Answer) -> bytes:
-        """Wait for the peer's reply to a request that was already sent, and return the reply's payload.
-
-        Raises:
-            PeerError: The peer replied with ERROR.
-            StreamClosedError: The stream to the peer ended, or the peer did not reply in time.
-        """
+        """Wait for the peer's reply to a request that was already sent, and return its payload or raise its error."""
         with self._asking:
             if self._awaited is answer:
                 self._receive_pending_reply()

@@ -9,7 +9,7 @@ from hlf.chaincode.features import PeerFeatures
 from hlf.chaincode.message import ChaincodeMessage, Message
 from hlf.chaincode.transaction import Transaction
 
-MAX_BATCH_BYTES = 16 * 1024 * 1024  # far below a message's limit: a peer holds several transactions' batches
+MAX_BATCH_BYTES = 16 * 1024 * 1024  # far below the 100 MiB of a message, as a peer holds many batches at once
 
 
 class WriteBuffer:

@@ -123,7 +123,7 @@ def test_an_unregistered_organisation_is_rejected_until_it_registers(tmp_path: P
         with tasks.participant("Org2MSP") as me:
             with pytest.raises(LedgerRefused, match="FL-PARTICIPANT-UNKNOWN: Org2MSP is not registered") as failure:
                 me.run("of-two")
-            assert failure.value.remedy == "The organisation registers first: `fabric-fl participant register NAME`."
+            assert failure.value.remedy == "Have the organisation register: `fabric-fl participant register NAME`."
             me.register("Hospital 2")
         tasks.create("task-1")
         tasks.finish("task-1")

@@ -26,7 +26,7 @@ class OrderRequest:
 
     ``{"request_id","provider","service","version","quantity","job","inputs":[id]}``
 
-    `version` is that of the price list which the buyer has seen. `inputs` are its unspent token entries that pay.
+    `version` is that of the provider's price list. `job` describes the work, and `inputs` are the tokens that pay.
     """
 
     request_id: str

@@ -3,6 +3,7 @@
 A task that names a purpose accepts only trainers with a valid declaration for it, and each round records the
 declaration of every selected trainer. A revoked declaration is rejected from then on. Committed models do not change,
 but a query for a model lists the revoked declarations that it, or an earlier model of its task, was trained on.
+`last_round` limits each task's rounds (null: no limit). `Declared` holds the number of the newest declaration.
 """
 
 from collections.abc import Mapping, Sequence

@@ -16,7 +16,7 @@ ORGANISATION, CONSORTIUM = "organisation", "consortium"  # who has suspended a p
 class Profile:
     """The argument of participants:Register: ``{"name","description"?,"contact"?,"admission"?}``.
 
-    `admission` is the request_id of the motion by which a majority has admitted the organisation.
+    `admission` is the request_id of the motion, a vote of the consortium's members, that has admitted the organisation.
     """
 
     name: str
@@ -77,7 +77,7 @@ def register(state: Writer, caller: Caller, profile: Profile) -> Participant:
 
 
 def _add_admitted_member(state: Writer, organisation: str, request_id: str) -> None:
-    """Make an admitted organisation a member of the consortium, unless it is a guest on an operator's peer."""
+    """Make an admitted organisation a voting member, unless it has no peer and uses another's (`motion.operator`)."""
     motion = state.get(Motion, request_id)
     if motion is None or not motion.carried or (motion.kind, motion.subject) != (ADMIT, organisation):
         raise FLError("FL-MOTION-VOID", f"no majority has admitted {organisation} by the motion {request_id}")

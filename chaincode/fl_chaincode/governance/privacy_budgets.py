@@ -3,7 +3,7 @@
 An organisation sets its own budget. A task with noise (DP-SGD) charges it once for each model number `j`, with the
 trainer's first update for that model. A trainer whose budget cannot cover the charge is not selected. A repeated round
 for the same model is free, because the trainer is trusted to send the same noisy update again. A trainer that needs new
-noise must call `pay_again`.
+noise must call `pay_again`. Its `Charge` record holds the last `j` paid for, and in `again` the round of that call.
 
 A ledger that is restored from a backup loses the spending since that backup. So each organisation also records its
 spending outside the ledger, and reports it with privacy:Recall.

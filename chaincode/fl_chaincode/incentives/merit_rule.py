@@ -28,7 +28,7 @@ NEW_WEIGHT = 2
 """A contribution is the ratio for helpfulness, but at most this many times the ratio for novelty."""
 
 DISAGREEMENT_DIVISOR = 4
-"""A quarter of the disagreement is in the divisor of `neutral_points`, to slow their growth once models converge."""
+"""`neutral_points` divides by typical scores, which vanish as a model converges, plus 1/4 of the disagreement."""
 
 RECORDS_METRIC = "num_examples"
 """The metric in which a scorer says how many held-out records it has."""

@@ -2,9 +2,8 @@
 
 An *opening* holds one validator's revealed scores and metrics. A round's *share* is its part of the reward budget. The
 rule ``leave-one-out`` divides the share by the round's median scores. Under ``merit`` and ``standing``, scores add up
-over the task (merit_rule.py, standing_rule.py) to each trainer's contribution (`grade`), which divides what is left
-after the validators' pay. So rounds are settled in order. `Head.unsettled` lists the unpaid rounds, and
-`Task.sponsor` is the creator.
+over the task to each trainer's contribution (`grade`), which divides what is left after the validators' pay. So rounds
+are settled in order. `Head.unsettled` lists the unpaid rounds. Tokens not earned return to the creator (`sponsor`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -106,7 +105,7 @@ def gather_evidence(state: KeyReader, round_: Round) -> Evidence:
 
 
 def agrees(attestation: Attestation, model: Model) -> bool:
-    """Return whether an attestation has the committed result, and proves that its validator knew the aggregate."""
+    """Return whether a validator attested the committed result, and proved that it knew the summed updates' digest."""
     return attestation.result == model.result and is_proven(attestation, model.aggregate)
 
 
@@ -240,7 +239,7 @@ def cumulative_keys(task: Task, round_: Round) -> list[str]:
 def scored_units(included: Sequence[str], groups: Groups | None) -> Units:
     """Return the units that get a score in a round: single participants' updates, or groups if it is masked.
 
-    A group is named after its first member. A single group has nothing to be compared with, so it is not scored.
+    Masking hides all but each group's sum. A group is named after its first member; a sole group is not scored.
     """
     if groups is None:
         return {participant: (participant,) for participant in included}

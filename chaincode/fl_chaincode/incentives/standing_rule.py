@@ -4,7 +4,8 @@ A single round's scores are mostly noise once the model has nearly converged. So
 accumulates its scores (`credit`), the average scores of the same rounds (`mean`), and the validators' disagreement
 (`doubt`). Its contribution (`grade`) is credit / mean, pulled towards average by doubt; 1,000,000 is average.
 
-A score is the upper median of the other organisations' scores. If there are only two, either can raise it.
+Validators score each update by how much it improved the model. Its score is the upper median of what the other
+organisations gave it. If there are only two, either can raise it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -121,6 +122,7 @@ def _add_to_standing(before: Standing, scores: Sequence[int], gain: int, average
     else:  # The model did not improve, so the score counts as noise: it adds only to the doubt.
         disagreement += abs(median)
         median = 0
+    # Doubts add as independent errors do: as the root of the sum of their squares.
     return median, Standing(
         task=before.task,
         participant=before.participant,

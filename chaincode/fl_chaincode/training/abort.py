@@ -1,8 +1,9 @@
 """Abort a round (rounds:Abort), so that the next round tries again to compute the same model.
 
 A trainer *misses* a round if its update never arrives or cannot be fetched, and is *refused* if its update is invalid.
-Both kinds come last when the next round selects its trainers. `Round.q` is the validators' quorum, `Round.attempt`
-numbers their tries to agree on a result, and `Round.set` lists the trainers that had submitted when the round closed.
+Both kinds come last when the next round selects its trainers (`moved`). `Round.q` is the validators' quorum, and
+`Round.attempt` numbers their tries to agree on a result. `Round.set` lists the trainers that submitted a commitment in
+time; each must then *reveal* its update's digest. An *attestation* is a validator's result of recomputing the round.
 """
 
 from collections.abc import Mapping, Sequence

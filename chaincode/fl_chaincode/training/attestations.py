@@ -29,8 +29,9 @@ class AttestationClaim:
     ``{"attempt","version","result","included":[msp],"refused":{msp:code},"model","state","fetched":[digest],"proof",
     "score_commitment":hash|null,"openings":[{"round","nonce","scores","metrics"}]}``
 
-    `openings` reveals the validator's scores of earlier rounds. The record class `Attestation` explains the other
-    fields.
+    `model` and `state` are the digests of the new model and the server optimiser's state, and `result` hashes them with
+    `included` and `refused`. `proof` is a hash which shows that the validator knows the digest of the summed updates.
+    `score_commitment` hashes its still secret scores of the updates, and `openings` reveals those of earlier rounds.
     """
 
     fields: dict[str, Any]  # the fields of the `Attestation` record, except those in its key

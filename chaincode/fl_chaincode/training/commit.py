@@ -38,8 +38,8 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
         state: the ledger.
         task_id: the task's ID.
         number: the round's number.
-        aggregate: the digest of the summed updates. An attestation counts only if its `proof` hashes this digest.
-            Without it nothing is committed, but a round that cannot reach a quorum is retried, aborted or disputed.
+        aggregate: the digest of the summed updates. An attestation counts only if its `proof` hashes this digest, which
+            shows that its validator did not just copy the result. With None, the round can fail but not be committed.
     """
     stored = lookup.started_round(state, task_id, number)
     if stored.status == COMMITTED:

@@ -20,7 +20,8 @@ FIRST_ROUND = 1  # the number of the round that waits
 def join(state: Writer, caller: Caller, task_id: str, approval: str | None = None) -> Join:
     """Join a task as one of its trainers; the task starts when all its trainers have joined.
 
-    The optional `approval` is an HMAC of the page on which the organisation approved the task. It is only stored.
+    Before an organisation joins, its approver may read and approve a text that describes what the task will share. The
+    optional `approval` is an HMAC of that text, with a key that only the organisation has. The contract only stores it.
     """
     task = lookup.task(state, task_id)
     if task.masking is not None:
@@ -65,7 +66,7 @@ def record_join(state: Writer, task: Task, trainer: str, record: Record) -> None
     if waiting.status != WAITING or any(trainer not in joined for trainer in task.trainers):
         return
     if isinstance(record, Masking) and task.series is not None:
-        # A repeated analysis (`series`) also waits until three trainers have new patients, which `renew` checks.
+        # A repeat of an earlier analysis (`series`) also needs new patients at three trainers; `renew` checks that.
         # A transaction cannot read its own writes, so `record` replaces any stored record of this trainer.
         others = [known for known in lookup.maskings(state, task) if known.participant != trainer]
         if not repeated_analyses.renew(state, task, [*others, record]):

@@ -22,7 +22,7 @@ def assign_groups(task: str, trainers: Iterable[str], count: int) -> Groups:
 def assign_stable_groups(trainers: Iterable[str], count: int) -> Groups:
     """Return the groups that these trainers always have, whatever the task.
 
-    If each task formed new groups, the sums of two tasks on the same data could expose single updates.
+    If each task formed new groups, subtracting the sums of overlapping groups on the same data could expose an update.
     """
     members = sorted(trainers)
     return assign_groups(trainers_digest(members), members, count)

@@ -26,8 +26,8 @@ class MaskingClaim:
     """The second argument of masks:Join: ``{"public","num_examples","approval"}``.
 
     `public` is the trainer's X25519 public key, and `num_examples` its weight in every round. The optional `approval`
-    is an HMAC of the page on which its organisation approved the task. The contract only stores it: the organisation
-    keeps the page and the HMAC's key, and can later prove with them what it approved.
+    is an HMAC of the description of the task that a person at the trainer read and approved. The contract only stores
+    it: the trainer keeps the text and the HMAC's key, and can later prove with them what it approved.
     """
 
     public: str
@@ -46,8 +46,8 @@ def masking_claim(what: str, text: str) -> MaskingClaim:
 def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table: int = 1) -> Masking:
     """Join a task with secure aggregation, giving the caller's public key and its weight for all rounds.
 
-    The task starts when all its trainers have joined. A repeated analysis (`series`) also needs enough of them with new
-    patients; until then, a trainer may join again with another `table`, the version number of its data.
+    The task starts when all its trainers have joined. `table` is the version number of the caller's data. A repeat of
+    an analysis (`series`) also waits until three trainers state a newer version, so they may join again with one.
     """
     task = masked_task(state, task_id)
     number = None if table == 1 else table  # The record omits version 1.
@@ -90,7 +90,7 @@ def _check_key(public: str) -> None:
 def _check_declared(state: Writer, task: Task, participant: str, weight: int) -> None:
     """Reject a trainer that joins a masked task without a valid data declaration, or with too large a weight.
 
-    Its weight in the aggregate may be at most its declared number of examples times the task's epochs.
+    A declaration states how many examples a trainer has for a purpose. The weight is at most that times the epochs.
     """
     number = declarations.covering_declarations(state, task.purpose or "", joining.FIRST_ROUND, [participant]).get(
         participant

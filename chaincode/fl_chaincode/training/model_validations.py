@@ -27,7 +27,7 @@ class ValidationClaim:
     ``{"number","j","model":hash,"records","cases","pairs","said":int|null,"seen":int|null}``
 
     `number` counts the caller's validations in the task, and `model` is the digest of model `j`. `pairs` is the
-    concordance, `said` the predicted and `seen` the observed rate of the outcome, all in percent.
+    concordance, `said` the predicted and `seen` the observed rate of the outcome, all in percent. A rate may be null.
     """
 
     number: int

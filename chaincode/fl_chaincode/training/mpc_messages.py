@@ -2,8 +2,9 @@
 
 In a linked analysis (`Task.crossing`), the parties compute on different columns about the same people. An *exchange* is
 one step of that computation. Its messages are files outside the ledger, which holds only their digests and sizes. A
-message's name ends with the numbers, 0 to 3, of the parties that write it: parties 1 and 3 both write ``sums.13``. The
-next exchange can begin only if all parties have posted, and these digests agree. See docs/crossing-protocol.md.
+message's name ends with the numbers, 0 to 3, of the parties that write it: parties 1 and 3 both write ``sums.13``, so
+that neither can alter it unnoticed. The next exchange can begin only if all parties have posted, and these digests
+agree. After the last exchange, each party publishes an `Update` and can post no more. See docs/crossing-protocol.md.
 """
 
 import re

@@ -1,6 +1,7 @@
 """Open the next round after a commit or an abort, or end the task.
 
-A task ends if it has all its models (`Head.j` counts them), has stopped early, is cancelled, or lacks privacy budget.
+A task ends if it has all its models, has stopped early, is cancelled, or too few trainers have privacy budget left.
+`Head` is the record of a task's progress, in which `j` counts its models. An *electorate* is validators and a quorum.
 """
 
 from collections.abc import Sequence

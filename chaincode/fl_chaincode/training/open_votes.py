@@ -1,7 +1,7 @@
 """List an organisation's open decisions for tasks:Todo: votes that others have started, and a task's early start.
 
-Each is an `Action`: a to-do entry that names a contract function and what the call is about. Unlike the calls in
-pending_actions.py, these are optional, so their `when` is ``"choice"``. A task's `sponsor` is its creator.
+Each is an `Action`: a to-do entry that names a contract function and what the call is about. These calls are optional,
+so their `when` is ``"choice"``. A task's `sponsor` is its creator. A `Ballot` is a vote in a dispute over a trade.
 """
 
 from collections.abc import Iterator
@@ -20,8 +20,8 @@ CHOICE = "choice"
 def in_task(state: Reader, task: Task, head: Head, round_: Round, me: str) -> Iterator[Action]:
     """Yield to-do entries for the optional calls that the organisation `me` can make in a running task.
 
-    The creator may start the task without the trainers that have not joined. A validator may support a proposed change
-    of validators. Both may support another organisation's request to cancel the task.
+    The creator may start an unmasked task without the trainers that have not joined. A validator may support a proposed
+    change of validators. Both may support another organisation's request to cancel the task.
     """
     if head.status != RUNNING or me not in (task.sponsor, *round_.validators):
         return

@@ -1,7 +1,8 @@
 """Decide from a round's attestations whether to commit, retry, dispute or wait. Auditors use the same code.
 
-An attestation is a validator's result of recomputing a round; `Round.q` equal ones are a quorum. Its *proof* is a hash
-over the digest of the *aggregate*, the sum of the updates, so a validator cannot attest by copying another's result.
+An attestation is a validator's result of recomputing a round; `Round.q` equal ones are a quorum. Its *proof* hashes the
+validator's ID with the digest of the *aggregate*, the sum of the updates. That digest is not on the ledger before the
+commit, so a validator that only copies another's attestation cannot compute its own proof.
 Only attestations of the round's current *attempt* count; a retry starts the next attempt.
 """
 

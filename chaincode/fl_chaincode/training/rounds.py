@@ -1,8 +1,8 @@
 """Vote on, seal and read rounds. Their other transitions are in commit.py, abort.py and settlement.py.
 
 A round is *sealed* when it takes no more updates: once all selected trainers have submitted, or by rounds:Seal after a
-quorum `q` has voted to close it. A vote is for one *attempt*, which is 0 while the round is open and counts from 1 once
-it is sealed. A vote to settle ends the wait for scores, so that a committed round can be paid.
+quorum `q` has voted to close it. A vote is for one *attempt*: 0 while the round is open, 1 once it is sealed, and 2 if
+validators retry because they fetched different updates. A vote to settle ends the wait for scores before payment.
 """
 
 from collections.abc import Mapping

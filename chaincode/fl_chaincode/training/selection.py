@@ -1,7 +1,7 @@
 """Client selection: choose the trainers of a round, and build the new round's record.
 
-Under the scoring rules ``merit`` and ``standing``, the least often selected trainers come first, so that chance does
-not decide who can earn. Ties, and the whole order under other rules, are decided by a hash of the *base*, the model
+If scores add up over the task (`is_cumulative`), the least often selected trainers come first, so that chance does
+not decide who can earn. Ties, and the whole order in other tasks, are decided by a hash of the *base*, the model
 from which the round starts. The task's creator chooses the first base, and a trainer can change a later one by
 withholding its update, so both can influence the order a little.
 
@@ -36,6 +36,9 @@ def open_round(
     before: Round | None = None,
 ) -> Round:
     """Select the trainers for a task's j-th model, and return the new round's record without storing it.
+
+    Only active trainers qualify. If the task names a purpose, they must have declared data for it and, if it adds
+    noise, have privacy budget left. In a masked task (secure aggregation), a trainer's whole group must qualify.
 
     Args:
         state: where the trainers' status and declarations are read.

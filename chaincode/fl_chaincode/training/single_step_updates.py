@@ -67,7 +67,8 @@ def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: Pub
     if round_.status != OPEN:
         raise FLError("FL-ROUND-SEALED", f"round {number} is {round_.status}")
     weight = claim.num_examples or _joined_weight(state, task_id, me)
-    # A declaration can be revoked after joining, and only a task with declarations can charge a privacy budget.
+    # `declarations` lists the trainers that have declared their data for the task's purpose. They may have revoked it
+    # since joining, so they are checked again. Only a task with a purpose can charge a privacy budget.
     if claim.num_examples is not None or me in round_.declarations:  # Otherwise masks:Join has checked the weight.
         task = lookup.task(state, task_id)
         updates.check_weight(state, task, round_, me, weight)

@@ -1,7 +1,9 @@
 """Parse and validate a task's specification, the argument of tasks:Create, before anything is written.
 
 specification.py explains the fields. `q` is the validators' quorum, and `k` the number of trainers in a round.
-`masking` is secure aggregation, `privacy` DP-SGD, `crossing` a linked analysis, and `series` a repeated analysis.
+`masking` is secure aggregation, `privacy` DP-SGD, and `crossing` a linked analysis (vertical federated learning).
+`series` names an analysis to repeat. An *analysis* (`adds_up`, "study" in messages) is one masked sum of statistics.
+`byzantine` is how many dishonest trainers the aggregation rule is to tolerate, and each `v` is the version of a rule.
 """
 
 from typing import Any

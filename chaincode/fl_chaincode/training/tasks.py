@@ -47,6 +47,7 @@ def create(state: Writer, caller: Caller, specification: Task, inputs: tuple[str
         state.put(selection.open_round(state, task, number=1, j=1, base=initial, electorate=electorate))
     else:
         state.put(selection.waiting_round(task, electorate))
+    # `Head` records the task's progress: its current round, and its newest model, number `j`.
     state.put(Head(task.id, RUNNING, round=1, j=0, model=initial, state=None, unsettled=()))
     return task
 

@@ -1,8 +1,9 @@
 """Commit-reveal of updates: a trainer submits a commitment, and reveals its update once the round is sealed.
 
-A round is *sealed* once it takes no more submissions. To *open* a commitment is to reveal the digest, weight (number of
-examples) and nonce that it hashes. It also hashes its trainer's ID, so a copied commitment cannot be opened. Equal
-commitments are allowed, because otherwise a copy that is ordered first would lock out the original.
+A round is *sealed* once it takes no more submissions, so no trainer can adapt its update to a revealed one. To *open* a
+commitment is to reveal the digest, weight (number of examples) and nonce that it hashes. It also hashes its trainer's
+ID, so a copy cannot be opened. Equal commitments are allowed, or a copy ordered first would lock out the original.
+A *declaration* is a trainer's revocable statement of how many examples it has for the task's purpose.
 """
 
 from dataclasses import dataclass
@@ -86,6 +87,7 @@ def reveal(state: Writer, caller: Caller, task_id: str, number: int, claim: Reve
         raise FLError("FL-ROUND-OPEN", f"round {number} still takes updates")
     if round_.status == ABORTED:
         raise FLError("FL-ROUND-FINAL", f"round {number} is aborted")
+    # `included` is set once a retry or the commit has decided which updates count. `set` lists all that submitted.
     if round_.included is not None:
         raise FLError("FL-ROUND-FIXED", f"what round {number} includes is decided")
     if round_.set is None or caller.msp_id not in round_.set:

@@ -41,7 +41,7 @@ def test_an_allowance_is_approved_shown_and_spent(call, rich):
     late = call("tokens", "approve", "Org2MSP", 5, "--expected", 50)
     assert late.stderr.splitlines() == [
         "error FL-TOKEN-EXPECTED: Org2MSP may spend 20 now, not 50",
-        "The allowance is another one by now: read `fabric-fl tokens allowance OWNER SPENDER`, then approve again.",
+        "The allowance has changed: read `fabric-fl tokens allowance OWNER SPENDER`, then approve again.",
     ]
     beyond = call("tokens", "transfer-from", "Org1MSP", "Org3MSP", 21, organisation=2)
     assert beyond.stderr.startswith("error FL-TOKEN-ALLOWANCE: ")

@@ -43,6 +43,7 @@ _LOCKED = "FL-CA-LOCKED"
 """The CA has locked the identity."""
 _REGISTERED = "FL-CA-REGISTERED"
 """The CA has already registered an identity with this enrolment ID."""
+# The code and remedy for each of Fabric CA's error numbers. Other numbers get the defaults of `CAError`.
 _REFUSALS: dict[int, tuple[str | None, str | None]] = {
     20: (_AUTHENTICATION, "Check enrolment id and secret, or whether the certificate is expired or revoked."),
     71: (_AUTHORIZATION, "Ask a registrar with the role, affiliation and attributes that this requires."),

@@ -16,7 +16,8 @@ from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 DEFAULT_MIN_COUNT = 10
-"""The initial `least` in participant.json: a new organisation joins no analysis with a smaller minimum count."""
+"""The initial `least` in participant.json. The organisation joins a statistical analysis only if that sets at least
+this minimum for the number of records behind a disclosed count, because smaller groups can identify people."""
 _CORE_YAML = """# What the peer command reads before it looks at CORE_PEER_* and its flags.
 peer:
   BCCSP:
@@ -115,14 +116,15 @@ def write_participant_file(
         store: Location of this organisation's blob store.
         spent: Path of the file that records how much of the differential privacy budget has been spent. With "", the
             default file in the user's state folder is used.
-        keep: "horizon" to delete old blobs, or "all".
+        keep: How long the store keeps blobs. "all" keeps them for ever. With "horizon", those from before a task's last
+            `horizon_rounds` models may be deleted, except for the initial and the best model.
     """
     record = {
-        "schema": 1,
+        "schema": 1,  # the version of this file's format
         "msp_id": msp_id,
         "channel": channel,
         "chaincode": chaincode,
-        "private": "private",
+        "private": "private",  # the folder for the organisation's confidential working files
         "store": store,
         "stores": dict(stores),
         "keep": keep,

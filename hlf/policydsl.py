@@ -98,7 +98,7 @@ class _Parser:
         items = list(self._parse_gate_arguments(depth))
         if count is None:
             count = len(items) if _GATES[text] == "and" else 1
-        if count > len(items) + 1:
+        if count > len(items) + 1:  # As in Fabric, n + 1 out of n is allowed, although nothing satisfies it.
             raise PolicySyntaxError(f"invalid t-out-of-n predicate, t {count}, n {len(items)}")
         rules = [self._add_principal(item) if isinstance(item, str) else item for item in items]
         return policies_pb2.SignaturePolicy(n_out_of=policies_pb2.SignaturePolicy.NOutOf(n=count, rules=rules))

@@ -84,14 +84,14 @@ class ParticipantFile:
         store: Location of the organisation's blob store, in which it publishes models and updates off the ledger.
         stores: Locations of the other organisations' blob stores, by MSP id.
         masked_only: Whether the organisation trains only in masked tasks (secure aggregation).
-        keep: How long stored models and updates are kept. With "horizon", each task's retention setting applies. With
-            "all", the default, they are kept for ever.
+        keep: How long stored models and updates are kept. With "horizon", those from before a task's last
+            `horizon_rounds` models may be deleted. With "all", the default, they are kept for ever.
         store_options: Driver options for remote stores, such as credentials, by the MSP id of the store's owner.
         file: Path of the file that was read.
         least: The organisation joins no analysis whose schema sets a lower minimum than this for the number of
             records that a disclosed count may describe. None for no limit.
-        alone: Maximum number of the organisation's patients whose combination of an analysis's variables is unique.
-            None for no limit.
+        alone: Maximum number of the organisation's patients whose combination of an analysis's variables is unique,
+            and so could identify them. None for no limit.
         copies: Whether the private folder keeps copies of the data tables that running analyses and the newest
             analysis use.
         spent: The file that records the privacy budget spent. None for the default in the user's state folder.
@@ -186,7 +186,8 @@ class ConnectionProfile:
         orderers: All orderers of the profile.
         channel_peers: All peers in the profile, of every organisation.
         authorities: The organisation's own CAs.
-        unreadable: The error for each peer, orderer or CA that the profile names but that could not be read.
+        unreadable: The error for each peer, orderer or CA that could not be read, by `SECTION.NAME`. The
+            organisation's own peers and CAs are also listed under `own SECTION.NAME`.
         organisations: The peers of each organisation that the profile names, by MSP id.
     """
 

@@ -3,7 +3,7 @@
 An error reads ``FL-ROUND-SEALED: sentence`` everywhere. A code is never renamed and never changes its meaning.
 Remedies name contract functions as ``contract:Function``. Trainers commit to their updates and reveal them once the
 round is *sealed* (closed). Validators *attest* the model that they recompute, and *settling* a round pays for it.
-*Masked* updates use secure aggregation. A *linked analysis* is vertical federated learning.
+*Masked* updates use secure aggregation. An *analysis* yields statistics; a *linked* one is vertical federated learning.
 """
 
 import re

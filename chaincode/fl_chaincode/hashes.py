@@ -26,7 +26,7 @@ def trainers_digest(trainers: Sequence[str]) -> str:
 
 
 def party_rank(task: str, round_number: int, trainer: str) -> str:
-    """Return the hash by which the trainers of a linked analysis are assigned their party numbers in a round."""
+    """Return the sort key that numbers a round's trainers as parties of a vertical multi-party computation."""
     return H("fl/cross/seat/v1", task, round_number, trainer)
 
 
@@ -67,7 +67,10 @@ def aggregate_digest(total: bytes) -> str:
 
 
 def proof(task: str, round_number: int, attempt: int, organisation: str, aggregate: str) -> str:
-    """Return a hash which proves that a validator knows the digest of a round's aggregate, without revealing it."""
+    """Return a validator's proof that it knows `aggregate`, the digest of a round's summed updates.
+
+    The commit publishes the digest and checks the proofs. Until then, a validator must compute it or be told it.
+    """
     return H("fl/proof/v1", task, round_number, attempt, organisation, aggregate)
 
 
@@ -82,7 +85,7 @@ def score_commitment(
 ) -> str:
     """Return the hash by which a validator commits to its scores and metrics of a round, before it reveals them.
 
-    `new` is given only under the scoring rule ``merit``. It has each update's second score, for novelty.
+    `new`, only under the scoring rule ``merit``, scores each update's gain beyond the model and last round's updates.
     """
     value = {"scores": dict(scores), "metrics": dict(metrics)}
     if new is not None:

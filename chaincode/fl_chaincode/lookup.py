@@ -64,7 +64,7 @@ def joined_trainers(state: KeyReader, task: Task) -> tuple[str, ...]:
 
 
 def maskings(state: KeyReader, task: Task) -> list[Masking]:
-    """Return the join records, with keys and weights, of a masked task's trainers."""
+    """Return the trainers' join records, with public keys and weights, of a task with secure aggregation."""
     records = state.get_many(Masking, [(task.id, trainer) for trainer in task.trainers])
     return [record for record in records if record is not None]
 

@@ -177,6 +177,7 @@ class Round(Record):
         moved: the trainers that were put last in the selection order, because they failed in an earlier round for this
             model, or sent an invalid update for the previous model. They are listed in that selection order.
         q: the quorum, which is the number of validators that must agree.
+        status: ``disputed`` means that the validators' attestations differ so that no result can reach the quorum.
         attempt: 0 while updates come in, 1 once the round is sealed, and one more if validators must attest it again.
         set: the trainers that had submitted when the round was sealed.
         included: in a committed round, the trainers whose updates went into the model. Before that it is null, unless
@@ -315,7 +316,7 @@ class Attestation(Record):
         model: the digest of the new model.
         state: the digest of the server optimiser's new state.
         fetched: the digests of the updates that the validator could download.
-        proof: a hash over its MSP ID and the summed updates' digest, which it cannot copy from another validator.
+        proof: a hash of its MSP ID and the summed updates' digest, so it must compute that digest or be told it.
         score_commitment: the hash of the scores that it reveals after the commit; null if it gives none.
     """
 

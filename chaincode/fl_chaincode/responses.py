@@ -1,6 +1,9 @@
 """The response types of queries that return more than a record. fl:Describe derives their schemas from them.
 
-The SDK returns these data classes and named tuples unchanged.
+The SDK returns these data classes and named tuples unchanged. An *attestation* is a validator's result of recomputing
+a round, and *scores* rate the trainers' updates. An *analysis* is a task that computes statistics; a *linked* one joins
+organisations' columns about the same people by multi-party computation. A *repeated* one waits for enough new patients,
+because the difference between two runs would otherwise expose the few that were added.
 """
 
 import dataclasses

@@ -2,6 +2,7 @@
 
 A `Query` only reads. A `Write` may require a `role` in the caller's certificate, and that its organisation is `active`,
 or, with `owner`, registered and not suspended. `optional` counts the last arguments that may be omitted.
+`caller` and `configured` pass the function its caller or FL_CONSORTIUM's MSP IDs; `prefetch` lists keys to read ahead.
 """
 
 from collections.abc import Mapping

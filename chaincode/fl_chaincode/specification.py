@@ -262,8 +262,9 @@ MASKING = 2
 class MaskingSpec(Value):
     """The settings of secure aggregation: ``{"groups","v":2}``, the number of masking groups and the protocol version.
 
-    Only the sum of a whole group's updates is visible. With the version ``v``, the same trainers form the same groups
-    in every task. Without it, each task forms new groups.
+    Only a group's sum is visible, but its other members can together work out one member's update. With the version
+    ``v``, the same trainers form the same groups in every task. Without it, each task forms new groups, and subtracting
+    the sums of overlapping groups on the same data could expose an update.
     """
 
     ABSENT = ("v",)
@@ -403,7 +404,7 @@ class Task(Record):
     def bits_for(self, j: int) -> int:
         """Return the width of the values in the updates for model `j`.
 
-        Masked updates with 16 bits are scaled by the model's previous change. The first model has none, so it needs 32.
+        Masked 16-bit values need a shared scale, taken from how far the last round moved the weights. Model 1 uses 32.
         """
         return 32 if self.bits is None or (self.masking is not None and j == 1) else self.bits
 

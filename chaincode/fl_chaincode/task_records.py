@@ -123,7 +123,8 @@ class Series(Record):
     ``{"series","task","tables":{msp:int}}``
 
     `series` is the task of the first run and `task` that of the latest. `tables` has the highest data version with
-    which each organisation has taken part. An organisation raises its version when it has enough new patients.
+    which each organisation has taken part. An analysis computes statistics; subtracting two runs could expose a few new
+    patients. So an organisation raises its version only for at least ten new ones, which the contract cannot verify.
     """
 
     PREFIX = "series"

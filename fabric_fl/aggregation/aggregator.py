@@ -1,10 +1,10 @@
 """Aggregate a round's updates into the next global model, with bit-identical results on every validator.
 
-One pass reads the updates block by block, on all cores. It hashes them, checks the bound, adds them, hashes the sum,
-applies the server optimiser, and writes and hashes the outputs. It holds only a few blocks in memory, whatever the
-model size and the number of updates. A robust rule that excludes whole updates needs an extra pass first. If an update
-proves invalid part-way, the earlier blocks of the sum are wrong, so the pass is repeated without it. By then every
-update has been checked, so one repetition is enough.
+One pass reads the updates block by block, on all cores. It hashes them, checks that no quantised value exceeds the
+task's `bound`, adds them, hashes the sum, applies the server optimiser, and writes and hashes the outputs. It holds
+only a few blocks in memory. A robust rule that excludes whole updates needs an extra pass first. If an update proves
+invalid part-way, the earlier blocks of the sum are wrong, so the pass is repeated without it. By then every update has
+been checked, so one repetition is enough.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
             FL-AGGREGATE-NOT-FINITE, FL-AGGREGATE-CAPACITY, FL-AGGREGATE-STEP, FL-AGGREGATE-RULE,
             FL-AGGREGATE-FLUSH-TO-ZERO, FL-AGGREGATE-THREADS, FL-AGGREGATE-STORAGE.
     """
-    if inputs.pieces:
+    if inputs.pieces:  # A linked analysis (vertical federated learning) sends secret shares instead of weights.
         return aggregate_shares(inputs, directory)
     require_subnormals()
     rule = robust_rule(inputs.rule)
@@ -71,6 +71,7 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
     if rule.selection is not None and not inputs.is_selected:
         refused, updates = _apply_selection_rule(inputs, rule, rule.selection, updates)
     while True:
+        # A selection rule needs its minimum only before it selects, and may then leave a single update.
         _require_enough_updates(inputs, updates, 1 if rule.selection is not None else rule.least, refused)
         outcome = _sum_and_write_model(inputs, rule, updates, directory)
         if isinstance(outcome, _SumOutputs):

@@ -86,14 +86,15 @@ class UpdatePass:
         max_length = SMALL_BLOCK if size < FEW_BLOCKS * BLOCK else BLOCK
         self.blocks = _blocks(size, min(max_length, max(MIN_BLOCK, BUFFER // len(updates))), self.threads)
         longest = self.blocks[0][1]
-        self._read = np.empty((self.threads, len(updates), longest), np.int32)
+        self._read = np.empty((self.threads, len(updates), longest), np.int32)  # each update's values as stored
         shifts = (reader.shifts for reader in self._readers)
         self._groups = [
             masked_group([update.num_examples for update in row], [next(shifts) for _ in row], self.layout, self._bound)
             for row in (rows if inputs.groups else ())
         ]
+        # The terms of the sum: each group's mean in a masked round, and otherwise the updates themselves.
         self._q = np.empty((self.threads, len(rows), longest), np.int32) if self._groups else self._read
-        self._mismasked: set[int] = set()  # indices into `rows`
+        self._mismasked: set[int] = set()  # the groups with an impossible sum, as indices into `rows`
         self._totals = np.empty((self.threads, longest), np.int64)
         self._largest = [0] * self.threads
         self._adders = [Adder(len(rows)) for _ in range(self.threads)]
@@ -125,10 +126,7 @@ class UpdatePass:
         return self._totals[self.buffer_index(number), : self.blocks[number][1]]
 
     def sum_block(self, rule: Rule, number: int) -> None:
-        """Sum the updates over slice `number` of the model's parameters, weighted or trimmed as `rule` requires.
-
-        `block_sum` returns the result.
-        """
+        """Sum the updates over slice `number` of the model's parameters, weighted or trimmed as `rule` requires."""
         total, q = self.block_sum(number), self.block_values(number)
         if rule.trim is not None:
             total[:] = rule.trim.total(q)

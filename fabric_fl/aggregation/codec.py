@@ -407,6 +407,7 @@ def _require_blob_type(blob: Blob, kind: type[_B]) -> _B:
 
 
 def _require_stored_form(header: UpdateHeader, tensors: Tensors, narrow: int) -> None:
+    """Raise BlobError unless an update has 32 bits, or `narrow` bits and tensors that `stored_layout` could give."""
     if header.bits not in (32, narrow):
         raise BlobError(f"this kind of update has 32 or {narrow} bits, not {header.bits}", code=HEADER)
     _require_dtype_and_finite(tensors, DTYPES[f"I{header.bits}"].type)

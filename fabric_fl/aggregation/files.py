@@ -36,8 +36,7 @@ class BlobFile:
     """A local file of model weights, optimiser state or an update, with its expected digest and size.
 
     Attributes:
-        verified: The file's inode, size, mtime and ctime when its digest was verified; None if it was not. While they
-            stay the same, the file is not hashed again.
+        verified: The file's `Fingerprint` when its digest was verified, or None. An unchanged file is not hashed again.
     """
 
     path: Path

@@ -1,8 +1,8 @@
 """Exact inner products of quantised updates, computed block by block, for the norms and distances of robust rules.
 
-q = high * 2^16 + low with |high| <= 2^15 and 0 <= low < 2^16, so that a product of parts is below 2^32 and the sum of
-2^20 such products below 2^52: float64 holds every partial sum exactly, in whatever order a linear algebra library
-adds. The partial sums are combined as arbitrary-precision integers.
+Matrix products are fast only in floating point, so each int32 value is split as q = high * 2^16 + low. A product of two
+parts is below 2^32, and the sum of 2^20 such products below 2^52. So float64 holds every partial sum exactly, in
+whatever order a linear algebra library adds. The partial sums are combined as arbitrary-precision integers.
 """
 
 from __future__ import annotations
@@ -38,11 +38,7 @@ class Products:
             self._add_slice(q[:, start : start + SLICE])
 
     def _add_slice(self, q: Int32) -> None:
-        """Add the updates' exact inner products over at most `SLICE` model parameters to the running totals.
-
-        `q` has one row of quantised values per update. Each value is split into 16-bit halves, so that float64 matrix
-        products stay exact.
-        """
+        """Add the updates' exact inner products over at most `SLICE` model parameters to the running totals."""
         high = (q >> 16).astype(np.float64)
         low = (q & 0xFFFF).astype(np.float64)
         if self._pairs:

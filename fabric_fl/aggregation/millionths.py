@@ -33,8 +33,8 @@ def encode_metrics(values: Mapping[str, float]) -> dict[str, int]:
     """Encode evaluation metrics as integers for the ledger: each value times a million, rounded and capped.
 
     A value that is too small or too large for that format also gets a second entry, which encodes its significant
-    digits and exponent. A large value gets this entry once it reaches a tenth of the cap, so that validators with
-    similar values all have the entry when their median is capped.
+    digits and exponent. The chaincode takes the median of the validators' values. A large value gets this entry from a
+    tenth of `CAP` on, so that validators with similar values all have it when their median is capped.
     """
     encoded = {name: millionths(value) for name, value in values.items()}
     for name, value in values.items():

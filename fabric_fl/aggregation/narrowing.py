@@ -26,7 +26,7 @@ from fl_chaincode.canonical import H
 
 _T = TypeVar("_T")
 
-_LARGEST = 127
+_LARGEST = 127  # of an int8. A block's values are stored divided by 2^shift, with the smallest shift at which they fit.
 _MOST_BY_SHIFT = _LARGEST << np.arange(MAX_PACKED_SHIFT, dtype=np.int64)
 _MARGINS = (2.0**-12, 2.0**-9, 2.0**-6, 2.0**-3, 1.0)
 """The extra fraction by which each attempt shrinks an update that exceeds the norm bound. The last gives zeros."""
@@ -49,7 +49,7 @@ def random_rounding(header: UpdateHeader) -> Callable[[Float64], Float64]:
 
 
 def within_norm(rounded: Callable[[float], _T], values: Callable[[_T], Iterator[Int32]], limit: Fraction | None) -> _T:
-    """Return an update that is rounded, and shortened if rounding has taken it beyond a norm bound.
+    """Return an update that is rounded, and scaled down if rounding has taken it beyond the task's limit on L2 norms.
 
     Args:
         rounded: Returns the update multiplied by a factor, and then rounded.

@@ -93,10 +93,7 @@ class _Run:
         self._error: BaseException | None = None
 
     def work(self, threads: int) -> None:
-        """Run all pipeline steps on all blocks of data, in this thread and `threads` - 1 new ones.
-
-        This waits for all the threads, and raises the first exception that a step raised.
-        """
+        """Run all pipeline steps on all blocks of data, in this thread and `threads` - 1 new ones, and wait."""
         self._helpers = threads - 1
         for _ in range(threads - 1):
             # threading.Thread.start would wait for the new thread to run; this thread starts the first block instead.
@@ -116,10 +113,7 @@ class _Run:
             self._wake_waiting_threads()
 
     def _process_blocks(self) -> None:
-        """Run all pipeline steps on each block of data that no other thread has taken, until none is left.
-
-        If a step raises an exception, all threads stop, and the exception is stored for the method `work` to raise.
-        """
+        """Run all steps on each block that no other thread has taken. Store any exception, which stops all threads."""
         try:
             for number in self._numbers:
                 for index, step in enumerate(self._steps):

@@ -1,6 +1,7 @@
 """Fixed-point quantisation of updates, so that they are summed exactly as 64-bit integers, in any order.
 
-q = rint(clip(initial - final) * 2^f) with |q| <= Q; S = sum(n * q); d = (float64(S) / float64(sum(n))) * 2^-f.
+A trainer sends q = rint((initial - final weights) * 2^f), clipped to the task's `bound`. Validators weight each q by
+its number of examples n, and compute the mean update as (float64(sum(n * q)) / float64(sum(n))) * 2^-f.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def quantise(delta: Tensors, f: int, bound: int) -> Tensors:
     Args:
         delta: float32 or float64, initial minus final weights.
         f: Fraction bits, 0 to 52.
-        bound: Q, the largest magnitude that the task allows, at most 2^31 - 1.
+        bound: The largest magnitude that the task allows, at most 2^31 - 1.
 
     Returns:
         The same names and shapes, int32.

@@ -1,4 +1,4 @@
-"""The aggregation rules by name. The contract has its own list, `ROBUST`, on which all members must agree."""
+"""The aggregation rules by the names that tasks use. The chaincode accepts only those in its own list, `ROBUST`."""
 
 from __future__ import annotations
 
@@ -16,6 +16,9 @@ _OPTION_TYPES: Mapping[object, type] = {int: int, "int": int, Fraction: Fraction
 
 def robust_rule(spec: Mapping[str, str | int]) -> Rule:
     """Build the aggregation rule from a task's specification, e.g. `{"rule": "krum", "byzantine": 1}`.
+
+    `spec` must have exactly the fields of the rule's class, with decimals as text. A rule that weights updates by their
+    examples may also have `heaviest`, which caps each weight at that multiple of the median weight.
 
     Raises:
         AggregationError: This version does not know the rule or one of its parameters.

@@ -7,7 +7,7 @@ therefore gets the same bytes.
 
 The adaptive steps are Algorithm 2 of Reddi et al., with names as in `tff.learning.optimizers`. TFF differs in two
 places: its Adam and Yogi correct the bias of the first rounds (a factor of the learning rate that depends only on the
-    round), which the paper's do not, and its Adagrad adds epsilon under the square root instead of to it.
+round), which the paper's do not, and its Adagrad adds epsilon under the square root instead of to it.
 
 References:
     McMahan et al. 2017, Communication-Efficient Learning of Deep Networks from Decentralized Data (FedAvg).
@@ -188,9 +188,10 @@ STEPS: Mapping[str, type[Any]] = MappingProxyType(
 
 
 class ModelStep:
-    """A task's server step for the blocks of its model, in which running statistics get the plain mean instead.
+    """A task's server step for the blocks of its model, except that running statistics are only averaged.
 
-    Any other step could make a variance negative. The other slots of a running statistic keep their initial values.
+    A server optimiser could make BatchNorm's running variance negative. So for such tensors, the mean update is simply
+    subtracted from the weights, and the optimiser's other arrays keep their initial values.
 
     Args:
         spec: The task's `server`. Positions in its `statistics` that the model does not have are ignored.

@@ -6,15 +6,15 @@ Ledger commands import this module and must not load numpy, so modules that need
 from __future__ import annotations
 
 USUAL_F, USUAL_BOUND = 24, 1 << 30
-"""The default `quantisation`: changes of up to 64, about as precise as float32."""
+"""The default fixed-point format of updates: 24 fraction bits and integers up to 2^30, so weight changes up to 64."""
 
 
 def update_bytes(model_size: int, bits: int | None) -> int:
-    """Return about how many bytes an update has, given those of the model and the task's `bits`."""
+    """Return about how many bytes an update has, given the float32 model's bytes and the bits per value (None: 32)."""
     if bits == 8:
         from fabric_fl.aggregation.codec import PACKED
 
-        return model_size * (PACKED + 1) // (4 * PACKED)
+        return model_size * (PACKED + 1) // (4 * PACKED)  # one byte per value, and a scale for each `PACKED` values
     return model_size // 2 if bits == 16 else model_size
 
 
@@ -23,4 +23,4 @@ def round_bytes(model_size: int, bits: int | None, updates: int, step: str) -> i
     from fabric_fl.aggregation.server_optimizers import STEPS
 
     slots = len(STEPS[step].slots) if step in STEPS else 1  # The contract rejects an unknown step.
-    return updates * update_bytes(model_size, bits) + (1 + 2 * slots) * model_size
+    return updates * update_bytes(model_size, bits) + (1 + 2 * slots) * model_size  # Each slot is a float64 array.

@@ -1,6 +1,7 @@
 """The reader of an update's values, which turns the bytes after a file's header into int32 in flat order.
 
-Only this module knows how many bytes a value has, so sums, robust rules and scores work with all widths.
+Only this module knows how many bytes a value has, so sums, robust rules and scores work with all widths. Values
+with 8 or 16 bits come with a "shift": they stand for the stored number times 2^shift.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ class ValueReader:
 def unpack(blocks: npt.NDArray[np.int8]) -> Int32:
     """Return the flat quantised values of blocks with 8 bits, `[blocks, 65]`, each of which begins with its shift.
 
-    A block with an invalid shift gives -2^31, which is beyond every task's bound.
+    A block with an invalid shift gives -2^31, which exceeds every task's limit, so the update is rejected.
     """
     shifts = blocks[:, :1].view(np.uint8)
     q: Int32 = np.left_shift(blocks[:, 1:], np.minimum(shifts, MAX_PACKED_SHIFT), dtype=np.int32)

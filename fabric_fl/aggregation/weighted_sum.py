@@ -16,7 +16,10 @@ FLOAT64_EXACT_LIMIT = 1 << 53
 
 _SHIFT_LIMIT = 1 << 51
 _SHIFT = np.float64(3 * 2**51)
-"""Adding this to an integer below `_SHIFT_LIMIT` puts the integer in the float's low bits, faster than a conversion."""
+"""Adding this to an integer within ±`_SHIFT_LIMIT` gives a float from 2^52 to 2^53, where floats are 1 apart.
+
+That float's bits, read as int64, minus `_SHIFT_BITS` are then the integer, which is faster than a conversion.
+"""
 
 _SHIFT_BITS = _SHIFT.view(np.int64)
 

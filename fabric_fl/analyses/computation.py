@@ -103,11 +103,7 @@ class Study(ABC):
 
     @property
     def secrets(self) -> int:
-        """Return how many secret random bytes an organisation needs to encode its sums for one round.
-
-        Each sum is sent as base-256 digits, and the bytes are random carries between neighbouring digits. They leave
-        its value unchanged, but keep the summed digits from revealing how it is divided among the organisations.
-        """
+        """Return how many secret random bytes an organisation needs per round, for the carries that `digits` adds."""
         return (self.width - 1) * self.count
 
     def at_home(self, table: Table, chance: KeyedUniform) -> Study:

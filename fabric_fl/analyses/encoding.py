@@ -1,9 +1,9 @@
 """Encode integer totals (sums over records) as base-256 digits, so that federated averaging can add them exactly.
 
-A round's updates are 32-bit fixed-point numbers, here with 13 fractional bits, and its model is float32. Both hold
-small integers exactly: those of an update differ from the model's by less than 2^17. So an organisation sends each
-total as `width` base-256 digits, lowest first. The committed mean times the number of organisations is the sum of all
-their digits.
+A round's updates are 32-bit fixed-point numbers, here with 13 fractional bits, and its model is float32. Neither can
+hold a large total exactly. So an organisation sends each total as `width` base-256 digits, lowest first. An update is
+the model minus these digits, which stays below 2^17 in size and so fits. The committed mean times the number of
+organisations, rounded, is the sum of all their digits.
 
 To each digit but the last, an organisation adds 256 times a secret byte c, and subtracts c from the next digit. The
 total stays the same. Without this, the digit sums would reveal how the total is divided among the organisations.

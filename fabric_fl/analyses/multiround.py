@@ -1,10 +1,9 @@
 """The base class of analyses that need several federated rounds, and carry their state from one round to the next.
 
-Each model holds a shared state and one round's totals.
-
-The shared state follows from the model before, and every organisation writes the same values. So the newest model is
-enough to continue the analysis and to report it. The state is a vector of float64, each sent as eight digits without a
-secret. The totals are sums over the organisations.
+A committed model is the mean of the organisations' updates. Each update holds a shared state (the progress so far) and
+the organisation's totals for this round. All derive the same state from the previous model, so it survives averaging
+unchanged, and the newest model is enough to continue and to report. Each float64 of the state is sent as its eight
+bytes, and each total as base-256 digits (`encoding.py`).
 """
 
 from __future__ import annotations
@@ -27,11 +26,7 @@ _DIGITS = 8  # per float64 of the shared state
 
 
 class MultiRoundStudy(Study):
-    """The base class of analyses that need several federated rounds.
-
-    Their progress, such as earlier rounds' sums, is a vector called the shared state. Every organisation puts an
-    identical copy into its update, so that the newest committed model is enough to continue.
-    """
+    """The base class of analyses that carry their progress, such as earlier rounds' sums, in a shared state."""
 
     width = 12
     can_count_flow = True
@@ -155,10 +150,7 @@ class Reader:
 
 
 def state_mismatch_error() -> StudyError:
-    """Return the error for a round in which the organisations sent different values of the shared state.
-
-    The shared state carries an analysis's progress from round to round, and must be identical in all updates.
-    """
+    """Return the error for a round in which the organisations sent different values of the shared state."""
     return StudyError(
         "the organisations did not write the same numbers into the model",
         code="FL-MODEL-STATE",

@@ -1,6 +1,7 @@
 """Look up the classes of a built-in or plug-in analysis by its name, such as "logistic", and instantiate them.
 
-Importing this module loads no kind: text such as ``module:name`` is imported when it is needed.
+An analysis has a `Study` class, which computes it, and an `Analysis` class, which describes it in words. `STUDIES` and
+`LINKED` name the latter as ``module:name``, so that it is imported only when needed.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from fabric_fl.data.spec import DataSpec
 
 OTHERS = frozenset({*MODELS, *AUXILIARY, *LINKED})
-"""Kinds of models that fabric-fl knows and that no `Study` computes: no package adds them."""
+"""Kinds of models that fabric-fl knows and that no `Study` computes. No plug-in is looked up for these names."""
 
 
 def analysis_class(kind: str) -> type[Analysis]:

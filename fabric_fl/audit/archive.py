@@ -63,11 +63,7 @@ class Archive:
     findings: tuple[Finding, ...]
 
     def content(self, name: str) -> bytes:
-        """Read one file of the archive into memory, completely. A blob can be large.
-
-        Raises:
-            KeyError: There is no member of that name.
-        """
+        """Read one file of the archive into memory, however large it is. Raise `KeyError` for an unknown name."""
         member = self.members[name]
         with self.path.open("rb") as file:
             file.seek(member.offset)

@@ -44,6 +44,7 @@ from hlf.protoutil import (
 
 _NAMES = transaction_pb2.TxValidationCode
 _CODES_AFTER_ENDORSEMENT = (VALID, transaction_pb2.MVCC_READ_CONFLICT, transaction_pb2.PHANTOM_READ_CONFLICT)
+"""Codes which imply that the peer accepted the endorsements. Read conflicts are always checked again here."""
 _BLOCK_POLICY = "/Channel/Orderer/BlockValidation"
 
 

@@ -1,6 +1,9 @@
 """Check that a round's ledger records agree: trainer selection, commitments, proofs, median scores and payments.
 
-Scores cannot be recomputed, because held-out records are private. They are checked against their commitments.
+Scores cannot be recomputed, because held-out records are private. They are checked against their commitments. A
+validator first attests a round's result, with a hash of its scores for the updates, and later reveals ("opens") these
+scores. The round's settlement pays the trainers from the task's escrow, by the median scores. Below, `held` is what the
+ledger holds, `q` the validators' quorum, and `j` a model's number, which does not count aborted rounds.
 """
 
 from __future__ import annotations
@@ -91,6 +94,7 @@ def check_cumulative_scores(held: Iterable[Standing | Merit], computed: Cumulati
 
 
 def _format_cumulative_scores(record: Standing | Merit | None) -> str:
+    """Format a trainer's cumulative scores. `Merit` and `Standing` are the records of two alternative scoring rules."""
     if isinstance(record, Merit):
         return f"helped {astuple(record.helped)}, new {astuple(record.new)}"
     return f"{record.credit}, {record.mean}, {record.doubt}" if record else "none"
@@ -302,10 +306,7 @@ def _differing_entries(
 
 
 def _first_difference(held: Sequence[str], computed: Sequence[str]) -> str | None:
-    """Compare two lists of MSP IDs, and return the ID at the first position where they differ; None if they are equal.
-
-    The ID is taken from `held`, unless that list has ended.
-    """
+    """Return the first MSP ID at which two lists differ, from `held` unless it has ended; None if they are equal."""
     length = min(len(held), len(computed))
     at = next((index for index in range(length) if held[index] != computed[index]), length)
     return next(iter((*held[at : at + 1], *computed[at : at + 1])), None)

@@ -28,6 +28,7 @@ class UncheckedRound:
     """A committed round whose model could not be recomputed from the export.
 
     Attributes:
+        j: The number of the round's model, which unlike `number` does not count aborted rounds.
         committed: Digest of the model on the ledger.
         why: What the export lacks.
         dissents: Attestations whose result differs from the committed one. The export does not show which of the

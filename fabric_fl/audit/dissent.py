@@ -107,6 +107,7 @@ def _differing_fields(round_: Round, attestation: Attestation, given: Aggregatio
 def _describe_set_difference(
     round_: Round, model: Model | None, attestation: Attestation, recomputation: Recomputation
 ) -> str:
+    """Describe which updates an attestation omits or adds, compared with those expected in its attempt; "" if none."""
     if model is not None and attestation.attempt == model.attempt:
         expected = {*model.included, *model.refused}
     elif round_.included is not None and attestation.attempt == round_.attempt:

@@ -63,10 +63,7 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
 
 
 def _validations(read: Query, task: str) -> Any:
-    """Return the organisations' signed reports of how well a task's models performed on their own data.
-
-    The list is empty if the chaincode is too old to store such reports.
-    """
+    """Return the organisations' reports on a task's models; [] if the chaincode is too old to store such reports."""
     try:
         return read("validations:List", task)
     except EvaluateError as error:

@@ -1,4 +1,8 @@
-"""Check that the parties in a round of a linked analysis recorded matching digests of their messages."""
+"""Check that the parties in a round of a linked analysis recorded matching digests of their messages.
+
+The parties hold different columns about the same people, and compute on secret shares in several steps ("exchanges")
+per round. Two parties send each share, so that one cannot falsify it. A party's update holds its shares of the result.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +53,7 @@ def check_exchanges(
         except (BlobUnavailableError, BlobError):  # reported when the round's result is checked
             continue
         for name, numbers in tensors.items():
+            # A share is named POSITION:TOTAL.AUTHORS. An array without a dot is not a share, and is not checked here.
             message = name.partition(":")[2]
             digest = hashlib.sha256(np.ascontiguousarray(numbers).data).hexdigest()
             if "." in message and posted.get(update.participant, {}).get(message) != digest:

@@ -22,8 +22,7 @@ class Blobs:
     Attributes:
         files: Blob files by digest.
         missing: Digests of the blobs that no store has any more.
-        withheld: Numbers of the committed rounds whose updates are left out, because the exporter does not validate
-        them.
+        withheld: Numbers of the committed rounds whose updates are omitted, as the exporter is not their validator.
     """
 
     files: Mapping[str, BlobFile]
@@ -32,12 +31,7 @@ class Blobs:
 
 
 def validated_rounds(rounds: Iterable[Round], organisation: str | None) -> set[int]:
-    """Return the numbers of the rounds that list an organisation as a validator.
-
-    Args:
-        rounds: A task's rounds.
-        organisation: MSP ID; None selects all rounds.
-    """
+    """Return the numbers of the rounds that list this MSP ID as a validator; for None, those of all rounds."""
     return {round_.number for round_ in rounds if organisation is None or organisation in round_.validators}
 
 

@@ -28,6 +28,7 @@ class RebuiltRound:
     """The result of aggregating one committed round again without the updates of some organisations.
 
     Attributes:
+        j: The number of the round's model, which unlike `number` does not count aborted rounds.
         committed: Digest of the model that was originally committed.
         included: Organisations whose updates are in the rebuilt model.
         rebuilt: Digest of the rebuilt model; that of the previous one if no update is left.

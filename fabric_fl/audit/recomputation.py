@@ -227,10 +227,12 @@ class RoundStart:
         """Return the model and optimiser state files from which the audit recomputes a round, or a `Finding`.
 
         `base` is the digest of the model from which the ledger says that the round started. The finding reports that
-        this is not the previous round's model, or that the files are unavailable or invalid.
+        this is not the previous round's model, or that the files are unavailable or invalid. The committed files are
+        preferred, so that one wrong model does not make all later rounds differ. The recomputed files are used if
+        `base` names them and the committed ones are different or unusable, or if the committed ones are malformed.
         """
         if self.recomputed is not None and base == self.recomputed[0].digest:
-            # The ledger may name the right model with a wrong state. The next round used the committed files.
+            # The ledger may name the right model with a wrong state, which the next round then used.
             lying = base == self.digest and not isinstance(self.committed, Finding)
             return self.committed if lying else self.recomputed
         if base != self.digest:

@@ -129,7 +129,7 @@ class Replay:
             else:
                 yield self._check_uncommitted_round(round_, before, refused)
             before = round_
-        if not counted:
+        if not counted:  # The accounts are checked with the newest model's round, and there was none.
             self.task_findings += self._check_accounts()
 
     def round(self, number: int) -> RoundReplay | UncommittedRound:
@@ -193,6 +193,7 @@ class Replay:
         findings += dissents(round_, record, records.attested, recomputation, self._context)
         findings += check_exchanges(self._ledger, self._task, round_, records.updates, self._task_inputs)
         self._start = RoundStart.after(self._task_inputs, record, outcome)
+        # Stores must keep only the files of the last `horizon_rounds` models, so an older missing file has expired.
         past = round_.j <= self._head.j - self._task.horizon_rounds and any(lost.what == "blob" for lost in findings)
         if past:
             findings = [_EXPIRED if finding.what == "blob" else finding for finding in findings]

@@ -15,9 +15,10 @@ class RoundReplay:
     """The result of auditing one committed round by recomputing its model.
 
     Attributes:
+        j: The number of the round's model, which unlike `number` does not count aborted rounds.
         committed: Digest of the model on the ledger.
         recomputed: Digest of the recomputed model; None if there is none, or an input file is unavailable.
-        findings: Failed checks, and reasons why the round could not be recomputed.
+        findings: Failed checks, and findings of the kind `blob`, which say only that an input file is unavailable.
         dissents: Findings about validators that signed a different result from the committed one, and were outvoted.
         undecided: Checks that the ledger's records are not sufficient to decide.
         past: Whether the round was not recomputed because it is so old that the task no longer keeps its files.

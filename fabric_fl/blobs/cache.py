@@ -156,7 +156,11 @@ def _create_cache_folder(owner: object, parent: Path) -> Path:
 
 
 def _lock_folder(folder: Path) -> IO[bytes]:
-    """Lock a folder for this process. The lock file gets its final name only after it is locked."""
+    """Lock a folder for this process, which shows others that it is in use.
+
+    The lock file gets its final name only once it is locked, so that no other process takes the new folder for stale.
+    Windows cannot rename it, so there a folder never counts as stale.
+    """
     lock = (folder / f"{_LOCK}-new").open("wb")
     portability.lock(lock, wait=False)
     if portability.is_posix():

@@ -63,10 +63,7 @@ class Directory:
         return path
 
     def held(self, digest: str, size: int) -> Path:
-        """Return the path of a blob after verifying its digest.
-
-        This is the same as the method `path`. The two differ only for a remote store, where `held` never downloads.
-        """
+        """Return a blob's verified path, as `path` does. Only a remote store's `path` differs: it may download."""
         return self.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
@@ -145,10 +142,7 @@ class Directory:
         return size
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
-        """Move an already verified file into the store without reading it.
-
-        The result is False if the file is on another filesystem, and so cannot be moved.
-        """
+        """Move a verified file into the store without reading it; return False if it is on another filesystem."""
         with self.translate_write_errors():
             self.root.mkdir(parents=True, exist_ok=True)
         with (
@@ -204,10 +198,7 @@ class Directory:
             self._rename_to_digest(temporary, digest, durable=durable)
 
     def _rename_to_digest(self, path: Path, digest: str, *, durable: bool = True) -> None:
-        """Rename a verified file to its digest within the store, and remember it as verified.
-
-        With `durable`, the store's directory is synced to disk too.
-        """
+        """Rename a verified file to its digest, and remember it as verified. `durable` syncs the directory, too."""
         path.replace(self.root / digest)
         if durable:
             sync(self.root)

@@ -1,7 +1,8 @@
 """Notes: tiny files in a blob store that their owner overwrites, and that are named by their purpose, not by a digest.
 
-Nothing verifies a note, so it must never decide a result. Failures are only logged. They do not start the store's
-backoff either: a note that times out on a busy line must not interrupt the transfer that keeps the line busy.
+Jobs write notes as heartbeats. Nothing verifies a note, so it must never decide a result. Failures are only logged.
+Unlike a blob's timeout, they do not suspend requests to the store: a note that times out on a busy line must not
+interrupt the transfer that keeps the line busy.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""A guest's share of its operator's store, into which it uploads in parts. `network.store.server` has the protocol."""
+"""The blob store of a guest, a member without servers, which uploads to another member, its operator.
+
+Each PUT carries one part with `Content-Range: bytes FIRST-LAST/SIZE`, or `bytes */SIZE` to ask where to continue. The
+server (`network.store.server`) answers 200 once it has the blob, and otherwise 202 with the position in
+`Upload-Offset`.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +51,7 @@ class OperatorStore(WebServer):
                     raise StoreWaitError(f"the blob store {self} has lost a part of {digest}")
 
     def _pipe(self, filesystem: Any, path: str, data: bytes) -> None:
-        """Replace a note."""
+        """Overwrite a note, a tiny file such as a job's heartbeat, in one request."""
         sync(filesystem.loop, _put, filesystem, path, data, {}, len(data))
 
     def _write_error(self, error: BaseException) -> BlobStoreError:

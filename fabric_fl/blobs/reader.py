@@ -74,7 +74,7 @@ class BlobReader:
         )
 
     def spread(self, sources: Sequence[str], readers: Iterable[str]) -> tuple[str, ...]:
-        """Return the sources in this organisation's order, such that each is the first for equally many `readers`."""
+        """Rotate `sources` by this organisation's rank among `readers`, so that not all ask the same store first."""
         place = sorted({*readers, self._msp_id}).index(self._msp_id) % max(1, len(sources))
         return (*sources[place:], *sources[:place])
 
@@ -105,10 +105,7 @@ class BlobReader:
         return self._own.verified(digest)
 
     def nearby(self, digest: str, size: int, sources: Iterable[str]) -> Path | None:
-        """Return the unverified path of a blob in the first listed organisation's store that has it on a local disk.
-
-        The result is None if none of the stores is a directory with a file of this name and size.
-        """
+        """Return a blob's unverified path in the first source whose store is a local directory that has it, or None."""
         paths = (store.nearby(digest, size) for _, store in self._configured_stores(sources))
         return next((path for path in paths if path is not None), None)
 

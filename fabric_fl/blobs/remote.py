@@ -50,6 +50,10 @@ _Result = TypeVar("_Result")
 class Remote:
     """A remote folder of blobs. Blobs that are read from it, or fetched from other stores, also get a local copy.
 
+    `write`, `put_file` and `adopt` upload at once; `receive` and `keep` queue the upload. Normally the caller's thread
+    then empties the queue in `sync`. A training job instead opens `background_uploads`: a thread uploads, and each
+    queued blob gets a mark on disk, so that the next job can resume after a crash.
+
     Args:
         url: URL of the folder.
         cache: Directory in which local copies are kept permanently.

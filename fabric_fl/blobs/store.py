@@ -236,10 +236,7 @@ class BlobStore:
         return self._place.verified(_require_digest(digest))
 
     def nearby(self, digest: str, size: int) -> Path | None:
-        """Return the path at which a blob can be read in place, without verifying its digest.
-
-        The result is None unless the store is a local directory that has a file with this digest as name and this size.
-        """
+        """Return a blob's unverified path if the store is a directory with a file of this name and size, or None."""
         return self._place.nearby(_require_digest(digest), size)
 
     @property
@@ -307,10 +304,11 @@ class BlobStore:
         return self._downloads.meter.transfers()
 
     def uploads(self) -> tuple[Progress, ...]:
-        """Return the progress of the uploads that others may wait for: not of spare copies, and none in a directory.
+        """Return the progress of the running uploads of blobs that another organisation lacks; none for a directory.
 
-        A blob is listed from the beginning of its upload, and not while the store rejects it. `done` grows in parts of
-        8 MiB on S3, and not at all elsewhere. An upload that is slower than 100 kB/s fails at its deadline.
+        A blob is listed from the beginning of its upload, and not while the store rejects it. `done` grows only if the
+        blob is sent in parts: to S3, or to another member's store. An upload slower than 100 kB/s fails at its
+        deadline.
         """
         return () if isinstance(self._place, Directory) else self._place.awaited_uploads()
 

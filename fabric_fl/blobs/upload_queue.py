@@ -20,7 +20,10 @@ _log = logging.getLogger(__name__)
 
 
 class Priority(IntEnum):
-    """How soon another organisation may need a blob. The lowest value is uploaded first."""
+    """How soon another organisation may need a blob. The lowest value is uploaded first.
+
+    Each validator computes a round's new model itself, so a stored model is urgent only if others cannot or did not.
+    """
 
     NEEDED = 0
     """Other organisations start their next round from it."""

@@ -40,7 +40,7 @@ class WebServer(Remote):
         tls: Returns the TLS context for an HTTPS address; None for the usual one.
     """
 
-    open_timeout_s = 30.0  # Opening may try the proxy, and ask the peer for the members' roots.
+    open_timeout_s = 30.0  # Opening may try the proxy, and ask the peer for the members' root certificates.
 
     def __init__(
         self,
@@ -63,7 +63,10 @@ class WebServer(Remote):
         return opened
 
     def _back_off(self, error: BaseException) -> None:
-        """After a failed connection, also read the roots and the certificate again, and choose the route anew."""
+        """Back off as `Remote` does. After a failed HTTPS connection, also discard the cached file system, `_place`.
+
+        The next request then reloads the TLS certificates, which may have changed, and decides again about the proxy.
+        """
         super()._back_off(error)
         failures = (aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, ssl.SSLError)
         if self._tls is not None and any(isinstance(cause, failures) for cause in http_client.causes(error)):

@@ -9,7 +9,7 @@ import click
 
 from fabric_fl.cli.support.lazy import LazyGroup
 
-_COMMANDS = {
+_COMMANDS = {  # {heading in the help: {command: ("module:attribute", summary)}}; a module is imported on use
     "Get started": {
         "example": ("fabric_fl.cli.example:example", "Run a complete example on public data."),
         "network": ("fabric_fl.cli.network:network", "Start, inspect and stop a network."),
@@ -82,7 +82,7 @@ def main(verbose: bool, log_format: str) -> None:
 @click.pass_context
 def end(context: click.Context, /, _result: object, **_options: object) -> None:
     """After a command that has queried the ledger, remind a user at a terminal of the most urgent pending action."""
-    profile = context.meta.get("fabric_fl.asked")
+    profile = context.meta.get("fabric_fl.asked")  # set by `open_session`: the organisation's folder
     if profile is not None:
         from fabric_fl.cli.todo import last_line
 

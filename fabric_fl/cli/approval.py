@@ -1,4 +1,9 @@
-"""`fabric-fl approval`: request and record an organisation's internal approval to use its data in a task."""
+"""`fabric-fl approval`: request and record an organisation's internal approval to use its data in a task.
+
+A data manager runs `ask`, which saves a request that says what the task would disclose. An approver of the same
+organisation decides in the web interface, or on paper; `paper`, `decline` and `withdraw` record decisions on paper. A
+decision names the request's digest, so it covers only that request.
+"""
 
 from __future__ import annotations
 
@@ -99,6 +104,7 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
 
     approvals, request = _load_request(profile, task)
 
+    # If the task names a purpose, approving also declares on the ledger that the table may be used for it.
     def declare(request: ApprovalRequest) -> None:
         with open_session(profile) as session:
             declare_approved(session, request, ConnectionProfile.load(profile).participant.private)

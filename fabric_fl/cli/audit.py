@@ -21,7 +21,7 @@ from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.verify_output import rounds_phrase, verified_rows, verified_value
 
-_FAILED = 4
+_FAILED = 4  # the exit code if the audit could not be made
 _INTERRUPTED = 130
 
 
@@ -51,7 +51,7 @@ class _TaskOrCommand(Group):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments, after moving the subcommand (by default `task`) in front of any leading options."""
-        # Earlier releases had no subcommands, so `audit --profile X TASK` must keep working.
+        # Options such as `--profile` belong to the subcommand, so click would reject `audit --profile X TASK`.
         if args and args[0].startswith("-") and args[0] not in ctx.help_option_names:
             at = self._first_positional_index(args)
             command = args[at : at + 1] if args[at : at + 1] and args[at] in self.commands else []
@@ -199,6 +199,7 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
         if rounds[-1].state is not None:
             with new_file(state_path(target)) as state_file:
                 shutil.copyfile(state_path(rebuilt_file), state_file)
+    # `j` is the model's number. `kept` says why a round left the model unchanged, and is otherwise empty.
     rows = [
         (rebuilt.number, rebuilt.j, rebuilt.committed[:16], rebuilt.rebuilt[:16], rebuilt.kept or rebuilt.included)
         for rebuilt in rounds

@@ -67,7 +67,7 @@ def compare(
             code="FL-DATA-FILE",
             remedy="Pass the file that it trained on with --data, and the same --holdout as in training.",
         )
-    if own.is_log:
+    if own.is_log:  # a log of decisions, for offline reinforcement learning
         raise FabricFLError(
             "the value of a decision rule cannot be measured on a held-out part of a log",
             code="FL-DATA-HOLDOUT",

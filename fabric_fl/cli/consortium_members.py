@@ -1,4 +1,9 @@
-"""`fabric-fl consortium agree, decline, dismiss, leave, follow`: admit and remove members."""
+"""`fabric-fl consortium agree, decline, dismiss, leave, follow`: admit and remove members.
+
+A change of members is a motion on the ledger, and also a channel update that the members' administrators sign. Each
+member must then update its own part of the network. Before a member votes, it and the newcomer compare a six-word
+fingerprint of the request to join by telephone, to detect a file that was changed in transit.
+"""
 
 from __future__ import annotations
 
@@ -111,6 +116,7 @@ def follow(no_wait: bool, profile: Path, out: Output) -> None:
         following = _membership_manager(profile, session.ledger).keep_following(
             lambda line: click.echo(line, err=True), _PAUSE_S
         )
+        # Each pass yields the changes that are still pending. Stop when there are none, or after one with `no_wait`.
         waits = next(each for each in following if no_wait or not each)
     out.text("" if waits else "Your part of the network is up to date.", {"waits": waits})
 

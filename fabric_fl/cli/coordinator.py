@@ -1,4 +1,8 @@
-"""`fabric-fl coordinator` and `fabric-fl login`: serve the web interface, and log in to it."""
+"""`fabric-fl coordinator` and `fabric-fl login`: serve the web interface, and log in to it.
+
+Each organisation runs its own web interface; despite the command's name, it is no central server. With `--sign`, it
+also writes to the ledger for logged-in users, and supervises the training jobs that they start.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,7 @@ _PORT = 8686
 _UNIT = "fabric-fl-page"
 _UNIT_FAILED = "FL-COORDINATOR-UNIT"
 """A path contains a line break, which a systemd unit cannot hold."""
-_FOLLOW_S = 10.0
+_FOLLOW_S = 10.0  # seconds between checks for members that have joined or left
 _EXTRA = ("fastapi", "itsdangerous", "jinja2", "prometheus_client")
 
 
@@ -116,7 +120,7 @@ def serve(
     with open_session(profile) as session:
         health = _health(home or loaded.folder.parent)
         here = str(loaded.folder.absolute()) if listening.rules.allows_local_reading else ""
-        mirror = Mirror.of(loaded.folder)
+        mirror = Mirror.of(loaded.folder)  # a local SQLite copy of the contract's state
         service = Service(session.network, settings.chaincode, caller, mirror, health, here)
         people = Authenticator(
             settings.msp_id, folder / "session.key", service.msps, UserStore(Workspace(loaded.folder))
@@ -136,7 +140,7 @@ def serve(
         participating = JobServices(workspace, settings)
         participating.tables.delete_broken()
         service.start()
-        if sign:  # Resume the questions whose counts finished while no server ran, and restart the jobs.
+        if sign:  # Resume analysts' questions whose preliminary record counts ended while no server ran; restart jobs.
             threading.Thread(target=resume_sent_questions, args=(service, workspace, organisation), daemon=True).start()
             participating.supervisor.start(lambda: participating.forget_ended(service.has_ended))
         try:
@@ -181,7 +185,7 @@ def service(
     for name, value in address.items():
         if value not in (None, ""):
             words += [f"--{name}", str(value.absolute() if isinstance(value, Path) else value)]
-    path = folder / f"{_UNIT}-{folder.name}.service"  # Keep an existing file's older name: it may be installed.
+    path = folder / f"{_UNIT}-{folder.name}.service"  # Reused if it exists, because it may be installed.
     if not (re.fullmatch(r"[\w.-]+", path.name, re.ASCII) and path.exists()):
         path = folder / unit_name(_UNIT, folder)
     try:

@@ -1,4 +1,9 @@
-"""`fabric-fl data`: read, check, match and pack an organisation's tables against a task's schema."""
+"""`fabric-fl data`: read, check, match and pack an organisation's tables against a task's schema.
+
+A schema lists the columns that all organisations in a task must provide. `ReadingOptions` map one organisation's file
+to it; `data match` saves them, and `with_confirmed` adds the saved ones in later commands. Initial counts are the
+histograms of each column that the organisations combine in a preliminary task.
+"""
 
 from __future__ import annotations
 
@@ -113,8 +118,8 @@ def with_reading(command: F) -> F:
 def with_corrections(command: F) -> F:
     """Add the option `--corrections` to a command, and store its value in the command's `reading` argument.
 
-    With `--corrections wait`, if fewer patients than the minimum cell size have an edited value in a column, an
-    analysis uses their values from the last analysis instead of excluding their records.
+    With `--corrections wait`, if a column was edited for fewer patients than the schema's minimum group size, an
+    analysis uses their values from the last analysis. By default it excludes them, so no totals reveal the edits.
     """
     from dataclasses import replace
     from functools import wraps
@@ -267,6 +272,7 @@ def check(
 
     terms = _schema_of(schema, task, profile)
     reading = with_confirmed(reading, file, task, profile)
+    # A file that is too large for memory is read through a temporary folder.
     values = (
         click.get_current_context().with_resource(TemporaryDirectory()) if _exceeds_memory_read_limit(file) else None
     )
@@ -558,11 +564,11 @@ def show(task: str, profile: Path, out: Output) -> None:
     from fabric_fl.tasks.taskgroup import has_rounded_counts
 
     terms = _load_data_spec(task, profile)
-    # Smaller counts are not published.
+    # Rounded counts below twice the schema's minimum group size (`least`) are shown only as "fewer than N".
     smallest_shown = 2 * terms.schema.least if has_rounded_counts(terms.counted) else 0
     rows = []
     for column in terms.schema.columns:
-        counts = (terms.counts or {}).get(column.name)
+        counts = (terms.counts or {}).get(column.name)  # missing values first, then each bin or level
         summary, plot = "", ""
         if isinstance(column, Number):
             center, scale = terms.scaling[column.name]

@@ -1,4 +1,9 @@
-"""`fabric-fl task draft`: draft a schema and a task file from one organisation's table."""
+"""`fabric-fl task draft`: draft a schema and a task file from one organisation's table.
+
+A schema describes the columns that every trainer must provide. By default, the task trains a model that predicts
+`--target`. With `--ask`, it is a statistical analysis. With `--part`, only this organisation's columns are described,
+for a linked analysis (vertical federated learning).
+"""
 
 from __future__ import annotations
 

@@ -64,6 +64,7 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     from fabric_fl.cli.examples.run import started
     from fabric_fl.examples.datasets import EXAMPLES
 
+    # `trade` is the example's name. Only a statistical analysis sets `model`; the others train a neural network.
     if plain and EXAMPLES[trade].model:
         raise click.UsageError("an analysis is always masked: its totals reveal more than the weights of a network")
     with (

@@ -1,4 +1,9 @@
-"""`fabric-fl invite` and `fabric-fl join`: add a new organisation to the network with an invitation file."""
+"""`fabric-fl invite` and `fabric-fl join`: add a new organisation to the network with an invitation file.
+
+A member runs `invite`. The newcomer runs `join`, which writes a request to join, waits for a majority of the members to
+vote for it, and sets up its part of the network. `invite`'s GUEST is any newcomer, whereas `join --guest` means joining
+without a peer.
+"""
 
 from __future__ import annotations
 

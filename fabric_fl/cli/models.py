@@ -48,6 +48,7 @@ def list_(task: str, profile: Path, out: Output) -> None:
     """List the committed models of TASK. Number 0 is the initial model."""
     with open_session(profile, is_tolerant=True) as session:
         listed = session.ledger.models(session.ledger.task(task).id)
+    # `j` is the model's number, and `included` the organisations whose updates it contains.
     rows = [(model.j, model.round, model.included, model.attested_by, model.digest[:16]) for model in listed]
     out.table(("NUMBER", "ROUND", "UPDATES OF", "ATTESTED BY", "DIGEST"), rows, [model.to_json() for model in listed])
 
@@ -195,7 +196,7 @@ def predict(
             model = CommittedModels(session.ledger, session.reader, record).read(wanted)
             warn_revoked(session.ledger, task, wanted)
         own = SavedDataOptions.kept(ConnectionProfile.load(profile).participant.private, task)
-        usual = None if own is None else own.reading
+        usual = None if own is None else own.reading  # how the training table was read: the defaults for this one
         table, predictions = predict_table(TrainingTask.from_spec(record), model, data, reading, usual)
         schema, reading = prediction_reading(TrainingTask.from_spec(record), data, reading, usual)
         layout, header, rows = numbered_rows(data, schema, reading)

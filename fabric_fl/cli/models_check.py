@@ -51,7 +51,7 @@ def check(
         wanted = choose_model_number(session.ledger, task, number)
         model, committed = models.read(wanted), models.record(wanted)
         warn_revoked(session.ledger, task, wanted)
-        usual = None if own is None else own.reading
+        usual = None if own is None else own.reading  # how the training table was read: the defaults for this one
         validation, notes = check_model(TrainingTask.from_spec(record), model, data, reading, usual)
         signed = sign_check(session.ledger, session.msp_id, committed, validation) if sign else None
         others = checked_by_others(record, committed.digest, session.ledger.validations(task))

@@ -1,4 +1,9 @@
-"""`fabric-fl network`: install, start, inspect and stop a Hyperledger Fabric network or a development network."""
+"""`fabric-fl network`: install, start, inspect and stop a Hyperledger Fabric network or a development network.
+
+The engine is Hyperledger Fabric, or devnet, a stand-in that runs in one process. The contract is fabric-fl's chaincode.
+A guest is a member without a peer, which uses another member's. To found a network across machines, the organisations
+exchange certificates with `share` and `import`.
+"""
 
 from __future__ import annotations
 
@@ -128,6 +133,7 @@ def up(
         chaincodes=chaincodes,
         here=here,
         listen=dict(listen),
+        # Default ports that are in use may be replaced by free ones, unless --consortium was given.
         any_ports=consortium is None and wanted.has_customary_ports,
         tell=lambda line: click.echo(line, err=True),
     )
@@ -251,7 +257,7 @@ def status(home: Path, out: Output) -> None:
         out.value(_network_status_json(now))
     else:
         _print_status(now)
-    if any(now.endorses.values()):
+    if any(now.endorses.values()):  # Each value is the reason why a gateway does not endorse, or "" if it does.
         sys.exit(1)
 
 

@@ -1,4 +1,9 @@
-"""`fabric-fl participant`: register and list organisations, and take part in a task."""
+"""`fabric-fl participant`: register and list organisations, and take part in a task.
+
+A task may be preceded by a counting task, in which the organisations combine histograms of their columns (initial
+counts). `run` takes part in that first, then in the task itself, and then in a follow-up task that estimates the
+benefit of the common model over local ones.
+"""
 
 from __future__ import annotations
 
@@ -220,8 +225,8 @@ def run(
             )
             return resources.enter_context(me), permission
 
-        kind = _wait_for_model_kind(task, profile, wait=wait)
-        if own is None and devices is None and kind not in CROSSED:
+        kind = _wait_for_model_kind(task, profile, wait=wait)  # None while only the counting task exists
+        if own is None and devices is None and kind not in CROSSED:  # A linked analysis may have a helper without data.
             raise click.UsageError(_SOURCES)
         me, permission = join(kind or COUNTS)
         _ask_about_spending(me, task)
@@ -233,6 +238,7 @@ def run(
             if kind is None:
                 out.text(_LEFT.format(me.msp_id), {"task": task, "left": True})
                 return
+            # Keep the trainer that counted if its class is also the preferred one for this kind; else connect anew.
             trainers = kind_of(kind).trainers
             if trainers is None or next(iter(trainers())) not in require_trainer(COUNTS):
                 resources.close()
@@ -372,6 +378,7 @@ def _take_part(
 
 
 def _preload_table(me: Participant, task: Task) -> None:
+    """Read the organisation's table now; in a linked analysis (`crossing`), only its own columns, if it has any."""
     from fabric_fl.data import DataSpec
 
     if me.table is not None and task.data is not None:

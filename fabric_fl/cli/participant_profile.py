@@ -151,6 +151,7 @@ def privacy(
             known = session.ledger.budget(session.msp_id, purpose or "")
             session.spending.set_stated_epsilon(known, spent)
         if participant in (None, session.msp_id):
+            # Correct the ledger if it shows less spent than the organisation's own file, as after a backup is restored.
             session.spending.restore_ledger()
         if epsilon is None:
             budgets = session.ledger.budgets(participant or session.msp_id)

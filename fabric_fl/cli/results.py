@@ -58,6 +58,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         digest = models.record(wanted).digest
         answer = headline(record, report, context_of(session.ledger, record))
         warn_revoked(session.ledger, task, wanted)
+    # How many of this organisation's records the analysis included and excluded; None if unknown.
     own = AnalysisHistory(ConnectionProfile.load(profile).participant.private).flow_of(task)
     if not report.records and form in ("csv", "formula"):
         raise FabricFLError(
@@ -124,6 +125,7 @@ def table(header: Sequence[str], lines: Sequence[Sequence[str]]) -> Iterator[str
     widths = [
         max(len(row[place]) for row in rows if not _is_note_after_dash(row, place)) for place in range(len(header))
     ]
+    # The first column and those with intervals ("1.2 to 3.4") are aligned on the left.
     words = [place == 0 or any(" to " in row[place] for row in lines) for place in range(len(header))]
     for row in rows:
         cells = zip(row, widths, words, strict=True)
@@ -131,8 +133,5 @@ def table(header: Sequence[str], lines: Sequence[Sequence[str]]) -> Iterator[str
 
 
 def _is_note_after_dash(row: Sequence[str], place: int) -> bool:
-    """Return whether the cell at index `place` of a table row comes directly after a cell that holds only "-".
-
-    Such a cell holds a note instead of a value, and is ignored when the column's width is computed.
-    """
+    """Return whether the cell at index `place` of a table row comes directly after a cell that holds only "-"."""
     return place > 0 and row[place - 1] == "-"

@@ -1,4 +1,9 @@
-"""`fabric-fl round`: list a task's rounds, or watch them live."""
+"""`fabric-fl round`: list a task's rounds, or watch them live.
+
+In a round, the selected trainers submit commitments to their updates, and reveal the updates, usually after the round
+is sealed. Validators then aggregate them. When a quorum of `q` attests the same result, it is committed as model number
+`j`.
+"""
 
 from __future__ import annotations
 
@@ -160,7 +165,7 @@ def rounding_note(task: Task, names: Iterable[str]) -> str:
     """Return a note on how a task with secure aggregation rounds the named metrics, or "" if they are exact."""
     exact = (*ERROR_METRICS, NUM_EXAMPLES, None if task.stop is None else task.stop.metric)
     shares = sorted(name for name in names if name not in exact)
-    if task.masking is None or task.masking.v is None or not shares:
+    if task.masking is None or task.masking.v is None or not shares:  # Only versioned masking (`v`) rounds metrics.
         return ""
     return (
         f"Rounded, so that a masked task reveals little about single people: {', '.join(shares)}, to 0.1 of 40 "

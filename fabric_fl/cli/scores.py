@@ -1,4 +1,9 @@
-"""`fabric-fl scores`: show each organisation's contribution to a task, and explain its payment."""
+"""`fabric-fl scores`: show each organisation's contribution to a task, and explain its payment.
+
+In each committed round, validators score the updates, and a `Settlement` on the ledger records the scores and the token
+payments. A score (`mark`) rates one update; a contribution (`grade`) rates an organisation's work so far. Both are
+stored in millionths. "Checking" is the payment for validating.
+"""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from fl_chaincode.records import Round
 
 NEWEST = 0
-"""Stands for the last committed round."""
+"""The round number that stands for the last committed round. Real rounds start at 1."""
 
 
 def show_values(session: Session, task_id: str, number: int, holdout: Path, out: Output) -> None:
@@ -41,9 +41,10 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     models = CommittedModels(ledger, session.reader, task, patience=0)
     included = models.record(round_.j).included
     weights = Weights(ledger, task_id)
+    # With secure aggregation, only a group's sum is known, so each group is one player, named after its first member.
     groups = {min(group): tuple(sorted(group)) for group in weights.of(round_)}
     require_few_players(sum(group in included for group in groups) or len(included))
-    trainer, training = trainer_for(task.model.kind, holdout, holdout), TrainingTask.from_spec(task)
+    trainer, training = trainer_for(task.model.kind, holdout, holdout), TrainingTask.from_spec(task)  # only evaluates
 
     def loss(model: ModelBlob) -> float:
         return trainer.evaluate(training, model)["loss"]

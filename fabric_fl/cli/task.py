@@ -1,4 +1,9 @@
-"""`fabric-fl task`: create, list, show, start, replace and cancel tasks, and elect their validators."""
+"""`fabric-fl task`: create, list, show, start, replace and cancel tasks, and elect their validators.
+
+The column histograms that a task needs (initial counts) come from a separate, preliminary task. `Question` groups the
+two, and the commands show them under the main task's name. A task's `head` record holds its progress, with `j` the
+number of committed models; `sponsor` is its creator.
+"""
 
 from __future__ import annotations
 
@@ -225,6 +230,7 @@ def list_(profile: Path, out: Output) -> None:
         with_models = [status.task.id for status in statuses if status.head.j]
         diverging = {name for name in with_models if diverges(session.ledger.scores(name))}
         known = {status.task.id for status in statuses}
+        # `name_of` gives the main task's ID. A preliminary task gets a row only until its main task exists.
         waiting = (Question.of(session.ledger, each.task) for each in statuses if name_of(each.task) not in known)
         before_task = {question.counts.id: question.state for question in waiting if question.counts is not None}
     rows: list[tuple[object, ...]] = []
@@ -429,6 +435,7 @@ def _stuck_round_advice(ledger: FLLedger, status: TaskStatus, stop: Stopped | No
     else:
         return
     following = next_name(ledger, task.id)
+    # A warning if the new task, compared with this one, would reveal an organisation's update.
     disclosed = disclosure(ledger, task, following, absent)
     command = without_command(task, following, absent, accept=bool(disclosed))
     if command is not None:

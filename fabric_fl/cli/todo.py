@@ -1,6 +1,6 @@
 """`fabric-fl todo`: list the pending steps, which organisation must take each, and why.
 
-Other commands print the first one.
+Other commands end by printing the first step, if it is required (`must`), through `last_line`.
 """
 
 from __future__ import annotations

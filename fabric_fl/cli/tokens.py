@@ -23,8 +23,8 @@ def balances(profile: Path, out: Output) -> None:
             for participant in session.ledger.participants()
         }
         supply = session.ledger.supply()
-        locked = sum(session.ledger.volumes()["locked"].values())
-    escrow = supply - sum(held.values()) - locked
+        locked = sum(session.ledger.volumes()["locked"].values())  # held for open offers and orders
+    escrow = supply - sum(held.values()) - locked  # the rest: tasks' reward budgets that are not paid out yet
     rows = [*held.items(), ("in escrow", escrow), ("locked", locked), ("supply", supply)]
     out.table(("MSP ID", "TOKENS"), rows, {"balances": held, "escrow": escrow, "locked": locked, "supply": supply})
 

@@ -117,10 +117,7 @@ def plan_of(place: Field) -> Plan:
 
 
 def _parse_design(place: Field) -> dict[str, bool]:
-    """Parse an analysis plan's `design` field: true-or-false facts about the study that no table shows.
-
-    An example is whether there are competing events. `DESIGN` lists the keys.
-    """
+    """Parse an analysis plan's `design` field: a true or false answer for some of the keys in `DESIGN`."""
     return {key: answer.boolean() for key, answer in place.mapping((), DESIGN).items()}
 
 

@@ -105,6 +105,7 @@ class ArrayFile:
                 return np.asarray(self._read_consecutive_rows(file, first, span)[indices - first])
             order = np.argsort(indices, kind="stable")
             seek, read, size = file.seek, file.read, self._row
+            # `seek` returns the new offset, which the header keeps above 0, so `read` always follows.
             data = b"".join([seek(start) and read(size) for start in (self._start + indices[order] * size).tolist()])
             if len(data) != len(indices) * size:
                 raise self._file_changed_error()
@@ -181,11 +182,7 @@ def _file_identity(path: Path) -> tuple[int, int, int]:
 
 
 def _header(dtype: np.dtype[Any], shape: tuple[int, ...]) -> bytes:
-    """Return the header of an .npy file. Its length does not depend on the number of rows.
-
-    References:
-        numpy.lib.format describes the versions 1.0 and 3.0.
-    """
+    """Return an .npy header (version 1.0 or 3.0) whose length is the same for any number of rows."""
     to_descr: Callable[[np.dtype[Any]], object] = np.lib.format.dtype_to_descr  # untyped in older versions
     descr = to_descr(dtype)
 

@@ -1,9 +1,9 @@
-"""Compute the column histograms that an organisation shares before a task, with small counts suppressed or rounded.
+"""Compute the initial counts: the column histograms that an organisation shares before a task.
 
-These are the initial counts, from which the columns' scaling constants follow.
-
-The counts are not differentially private: counting again after adding one record would reveal that record. An
-organisation that has sent counts therefore sends the same ones again.
+Their sum over all organisations gives each numeric column's centre and scale. Small groups are protected by one of two
+methods: `count` suppresses or pools counts below the schema's minimum (`least`), and `count_rounded` rounds all counts.
+Neither is differentially private: counting again after adding one record could reveal that record. The caller therefore
+stores the counts that it has sent, and sends the same ones again.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ def _column_counts(table: Table, column: Column) -> tuple[int, ...]:
 
 
 def _microaggregated_histogram(column: Number, values: npt.NDArray[np.int64], least: int) -> list[int]:
-    """Count sorted values in groups of at least `least`, each group in the bin of its mean."""
+    """Count sorted values in groups of at least `least`, each in the bin of its mean, so that no count is small."""
     low, high = column.bounds
     cells = [0] * CELLS
     groups = len(values) // least

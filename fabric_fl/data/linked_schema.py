@@ -1,7 +1,8 @@
 """The schema of a linked analysis (vertical federated learning): each party's columns, and how people are linked.
 
-On the ledger it is one schema. Each column names its owner (`from`). Each organisation's part gives its maximum number
-of records, and the headers of its table that identify a person.
+Each party describes its table in a file, its "part": its columns, its maximum number of records, and the headers that
+identify a person. The task file's `link` names these identifiers (`words`) and the rules that match records (`by`).
+`read_parts` combines them into one schema for the ledger, in which each column names its owner (`from`).
 """
 
 from __future__ import annotations
@@ -55,10 +56,7 @@ class LinkedParty:
     name: str | None = None
 
     def to_json(self) -> dict[str, Any]:
-        """Return this party of a linked analysis as JSON, for storing in the task on the ledger.
-
-        It names the organisation, the most records that it contributes, and the headers by which people are matched.
-        """
+        """Return this party of a linked analysis as JSON, for storing in the task on the ledger."""
         fields: dict[str, Any] = {"from": self.owner, "records": self.records, "people": dict(self.people)}
         fields |= {"missing": list(self.missing)} if self.missing else {}
         return fields | ({"name": self.name} if self.name else {})
@@ -118,10 +116,7 @@ class LinkedLayout:
         return replace(schema, columns=tuple(self.levels_of(column) for column in schema.columns))
 
     def levels_of(self, column: Column) -> Column:
-        """Turn a numeric column that has cut points into a categorical one, with levels such as "20 to 40 years".
-
-        Any other column is returned unchanged.
-        """
+        """Turn a numeric column with cut points into levels such as "20 to 40 years"; return others unchanged."""
         if column.name not in self.cuts or not isinstance(column, Number):
             return column
         cuts = [f"{Decimal(cut):,}" for cut in self.cuts[column.name]]
@@ -142,10 +137,7 @@ class _ColumnCollector:
     headers: dict[str, dict[str, str]] = field(default_factory=dict)
 
     def add(self, place: Field, owner: str) -> None:
-        """Parse a column's definition and record it with its owner and cut points.
-
-        Reject a duplicate name or header.
-        """
+        """Parse a column's definition, and record it with its owner and cut points. Reject a name or header in use."""
         fields = dict(place.named(r"[a-z_]+", "the name of a field"))
         own = place.without("from", "cuts")
         column = column_of(own)
@@ -236,10 +228,7 @@ def linked_schema_of(root: Field) -> tuple[Schema, LinkedLayout]:
 
 
 def proposed_cuts(usual: tuple[str, str]) -> list[str]:
-    """Return three cut points that divide a numeric column into categories: both ends and the middle of `usual`.
-
-    `usual` is the range in which the schema expects two thirds of the column's values.
-    """
+    """Return three cut points: the ends and the middle of `usual`, the range of two thirds of a column's values."""
     start, end = map(Fraction, usual)
     return [_format_cut_point(value) for value in (start, (start + end) / 2, end)]
 

@@ -3,8 +3,8 @@
 The flow is given as numbers and as sentences.
 
 Each person of an organisation's table is analysed, or excluded for the first reason that applies: the plan calls the
-outcome impossible in them, the organisation is too small, a value is missing, or two analyses would otherwise reveal
-single people. Trees also hold people out, to test the model. An organisation publishes
+outcome impossible in them, the organisation is too small, two analyses would otherwise reveal single people, or a value
+is missing. Tree models also hold people out, to test the model. An organisation publishes
 
 * how many it has analysed, exactly;
 * each reason with ten or more people, rounded to a multiple of three;
@@ -37,7 +37,7 @@ ROUNDING = "Numbers with “about” are rounded in each organisation, so that t
 
 _PROTECTION = "so that two analyses do not reveal single patients"
 _PLANNED = (HELD_OUT, IMPOSSIBLE)  # These exclusions bias no result.
-_ROUNDED_UP = 12
+_ROUNDED_UP = 12  # The first multiple of three from ten on.
 _BIAS_SHARE = 0.05  # If more than this share was excluded, the result may be biased.
 
 
@@ -97,7 +97,8 @@ class Flow(Sequence[tuple[str, int]]):
     def size(columns: Sequence[str], impossible: Iterable[str] = ()) -> int:
         """Return the length of the vector in which an organisation reports how many people it analysed and excluded.
 
-        It has a count for each possible reason for exclusion, and four further totals.
+        It has a count for each possible reason for exclusion, and four more: analysed people, their records, excluded
+        people with the outcome, and the pooled rare reasons.
         """
         return len(_exclusion_reasons(columns, impossible)) + 4
 
@@ -129,10 +130,7 @@ class Flow(Sequence[tuple[str, int]]):
 
     @classmethod
     def not_recorded(cls, records: int, organisations: int, exclusions: Sequence[Exclusion] = ()) -> Self:
-        """Build a participant flow marked as incomplete, for an analysis that ran on an earlier release of fabric-fl.
-
-        Those releases counted records rather than people, and did not count every exclusion.
-        """
+        """Build an incomplete participant flow, for an analysis that ran on an earlier release (see `is_recorded`)."""
         return cls(records, records, organisations, tuple(exclusions), is_recorded=False)
 
     @property
@@ -175,10 +173,7 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """Return the footnotes for a result table: one sentence on how many people were excluded, and why.
-
-        There is no footnote if the analysis ran on an earlier release of fabric-fl, which did not count all exclusions.
-        """
+        """Return a result table's footnote on who was excluded and why; none if the exclusions were not recorded."""
         return (self.sentence,) if self.is_recorded else ()
 
     def limitation(self, outcome: str) -> str:
@@ -211,10 +206,7 @@ class Flow(Sequence[tuple[str, int]]):
 
     @property
     def lines(self) -> tuple[tuple[str, str], ...]:
-        """Return the rows of the participant flow table (people available, excluded, analysed) as (label, text) pairs.
-
-        All counts are rounded and marked "about", except the last, which is the exact number analysed.
-        """
+        """Return the rows of the participant flow table as (label, text). All but the last are marked "about"."""
         *rounded, (last, analysed) = self
         return (*((label, f"about {number:,}") for label, number in rounded), (last, f"{analysed:,}"))
 
@@ -288,6 +280,7 @@ class OwnFlow:
         complete = ~np.any([np.zeros(len(table), np.bool_), *missing.values()], axis=0)
         causes = {(IMPOSSIBLE, name): having(records) for name, records in impossible.items()}
         causes[TOO_SMALL, ""] = excluded & excluded.all()
+        # Any other excluded person with a complete record was excluded so that two analyses do not reveal them.
         causes[PROTECTED, ""] = having(complete)
         causes |= {(MISSING, name): having(records) for name, records in missing.items()}
         counts, rest = {(HELD_OUT, ""): held_out}, excluded

@@ -1,7 +1,8 @@
 """The table reader: parse a file, DataFrame or cursor into the columns of a schema.
 
 Of all ways to read a file, the reader chooses the one under which most cells fit the schema. If two ways are equally
-good and give different values, it asks the table's owner instead of guessing.
+good and give different values, it does not guess, but asks a `Question`. The table's owner answers with an option
+such as `--decimal comma`, and the file is read again with these `ReadingOptions`.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ from fabric_fl.data.words import heading, word_of
 from fl_device.rows import HEADERS, classify_row
 
 _MAX_LISTED_HEADERS = 20
-_SPARSE_ROW_DIVISOR = 2  # A row may not be a record if at least half of its cells are empty or invalid.
+_SPARSE_ROW_DIVISOR = 2  # A row is checked for being a note or total if half of its cells or more are empty or invalid.
 
 
 @dataclass(frozen=True)
@@ -452,10 +453,7 @@ class _RowReader:
                 )
 
     def _parse_and_add_rows(self, numbers: Numbers, rows: RowBlock) -> None:
-        """Parse a batch of rows, skip those that are not records (such as totals), and store the values of the rest.
-
-        Each column's values are stored once for every decimal mark or date order that is still possible.
-        """
+        """Parse a batch of rows, skip those that are not records, and store the values under each candidate format."""
         taken: list[tuple[ColumnParser, Sequence[object], dict[str, Block]]] = []
         # Per row, the number of cells that are empty or invalid under every candidate format.
         unusable = np.zeros(len(numbers), np.int64)

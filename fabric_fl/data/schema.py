@@ -39,7 +39,7 @@ class Column:
         name: The column's name in the schema, in records and in the exported model.
         aliases: Other headers that the column may have in files.
         missing: Words that mean a missing value in this column.
-        flagged: Whether the model gets a missing-value indicator, instead of the row being excluded.
+        flagged: Whether a record with a missing value is kept, and an extra model input marks the value as missing.
     """
 
     kind: ClassVar[str]
@@ -116,7 +116,8 @@ class Number(Column):
         since: For a duration, its start: the possible headers of a date column, or a fixed date such as 2020-03-01.
         until: For a duration, its end, in the same form.
         usual: The range that holds about two thirds of the values by common knowledge, as decimal text.
-        per: The increase, such as 5 years, per which analyses report a ratio or a difference, as decimal text.
+        per: The step for which analyses report the column's effect, as decimal text: "5" gives an odds ratio per 5
+            years of age. If it is None, they choose a step.
     """
 
     kind: ClassVar[str] = "number"

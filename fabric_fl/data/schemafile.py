@@ -84,12 +84,7 @@ def _parse_entry_time_column(place: Field, columns: list[Column], target: str) -
 
 
 def _group(place: Field, headers: dict[str, str]) -> Group:
-    """Parse the `group` field: the column that identifies each record's patient or machine.
-
-    Args:
-        place: The schema's `group` field.
-        headers: The headers that other columns have claimed, each with its column's name.
-    """
+    """Parse `group`, the column of patient or machine IDs. `headers` maps the headers in use to their columns."""
     fields = place.mapping(("name",), ("aliases",))
     group = Group(fields["name"].word(_TEXT, "a name"), _parse_text_list(fields, "aliases"))
     if not heading(group.name):

@@ -1,6 +1,7 @@
 """Define a task's data specification: its schema, the combined column histograms, and the scaling of each number.
 
-The histograms are the initial counts, and the scaling constants follow from them.
+A preliminary task adds up the organisations' histograms (the initial counts). The creator copies them into the main
+task's `data`, with the scaling that follows from them. `from_text` recomputes that scaling, and rejects any other.
 """
 
 from __future__ import annotations
@@ -222,6 +223,7 @@ def read_terms(path: Path) -> DataSpec:
     """
     root = load(path, SchemaError)
     text = read_text(path)
+    # Only the ledger's JSON has these fields. Without them, that JSON is also a valid YAML schema.
     written = text.startswith("{") and any(f'"{name}":' in text for name in ("counted", "policy", "plan"))
     return DataSpec.from_text(text) if written else DataSpec(schema_of(root))
 

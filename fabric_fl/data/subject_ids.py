@@ -36,7 +36,7 @@ _RANKS = (
     re.compile(rf"\b(case|fall|record|study|studien?){_ID}\b|id|(住院|门诊|門診|就诊|登记)[号號]|[编編][号號]"),
     re.compile(_THING),
 )
-"""Patterns for the headers of ID columns, from the most to the least likely."""
+"""Patterns for the headers of ID columns, likeliest first: of a person, a machine, a case, and a bare "machine"."""
 _MAX_DISTINCT = 1 << 20  # Counting stops after this many distinct cells.
 _PLAIN = r"[^\W\d_][\w.-]*( [\w.-]+)*"  # Such a header needs no quotation marks in YAML.
 _MIN_REPEATED_SHARE = 0.05  # IDs count as repeated if at least this share of the records repeats an earlier ID.
@@ -54,6 +54,7 @@ def id_header_rank(header: str) -> int | None:
     """Return how likely a header is that of a patient or machine ID: 0 for most likely, None for not at all."""
     words = heading(header)
     for index, names in enumerate(_RANKS):
+        # A pattern must match the whole header, unless it found a noun (its first group) followed by a word for "ID".
         if any(match.group() == words or (match.re.groups and match[1]) for match in names.finditer(words)):
             return index
     return None
@@ -93,12 +94,7 @@ class UndeclaredIdColumn:
 
     @classmethod
     def among(cls, row: Sequence[object], unused: Iterable[int]) -> Self | None:
-        """Return the most likely ID column among those that the schema does not use; None if there is none.
-
-        Args:
-            row: The file's header row.
-            unused: Indices of the columns that the schema does not use.
-        """
+        """Return the likeliest ID column among the `unused` positions of the header `row`; None if there is none."""
         position = likeliest_id_column({position: str(row[position]) for position in unused})
         return None if position is None else cls(position, str(row[position]))
 

@@ -24,7 +24,7 @@ def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[st
         DataError: Devices cannot read one of the columns.
     """
     terms = DataSpec.from_text(data)
-    if terms.policy is not None:
+    if terms.policy is not None:  # Devices do not support reinforcement learning.
         raise needs_log_error()
     target = terms.schema.column(terms.schema.target)
     reading = reading or ReadingOptions()
@@ -32,7 +32,14 @@ def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[st
 
 
 def _describe_column(terms: DataSpec, column: Column, reading: ReadingOptions) -> dict[str, Any]:
-    """Return a column's description for devices: its accepted headers, missing values, and units or categories."""
+    """Return a column's description for devices, as a dictionary for JSON.
+
+    `headings` maps each accepted header, normalised, to None, or for a number to [zero, factor] of the header's unit,
+    which converts a value as (value - zero) * factor. `missing` lists the texts that mean no value, and `flagged` says
+    whether the model gets a missing-value indicator. A number also has its plausible range, `center` and `scale` to
+    standardise it, and the number of histogram bins, `cells`. Other columns have `words`, which maps each accepted text
+    to its category's index, and the number of categories, `levels`.
+    """
     missing = missing_words(column, terms.schema.missing)
     names = (column.name, *column.aliases)
     fields: dict[str, Any] = {"name": column.name, "kind": column.kind, "flagged": column.flagged}

@@ -65,6 +65,7 @@ class DeviceTable(OwnTable):
         work = {"kind": "counts", "columns": columns_of(data, self.reading)}
         size = sum(map(_histogram_length, schema.columns))
         poll_until(lambda: self._collector.can_begin("counting", work), _POLL_S)
+        # A round without a model: each "update" is a device's histograms, as whole numbers with the weight 1.
         self._collector.open(Round(H("fl/devices/v1", data), "counting", work, b"", "", size, 0, MAX_COUNT, 1))
         while (ended := self._collector.end_if_complete()) is None:
             time.sleep(_POLL_S)

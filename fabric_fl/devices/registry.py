@@ -201,10 +201,7 @@ class Register:
             base.executemany("insert into shares values (?, ?, ?)", [(round_id, *share) for share in shares.items()])
 
     def devices(self) -> list[Device]:
-        """Return all registered devices, sorted by name, with their last contact and their weight in the last round.
-
-        The weight is the fraction of that round's training examples that came from the device.
-        """
+        """Return all registered devices, sorted by name, with their last contact and their share of the last round."""
         self.write()
         with self._lock, _database_errors(self._folder):
             rows = self._database.execute(

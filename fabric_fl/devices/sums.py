@@ -75,13 +75,10 @@ class ClippedSums:
 
 
 def norm_class(values: npt.NDArray[Any]) -> int:
-    """Return the power-of-two bucket of an integer vector's L2 norm: the c with 2^(c-1) <= norm < 2^c.
-
-    The sum of squares is exact. A zero vector gives 0.
-    """
+    """Return the power-of-two bucket of an integer vector's L2 norm: the c with 2^(c-1) <= norm < 2^c; 0 for zero."""
     squares = 0
     for start in range(0, len(values), _BLOCK):
         part = values[start : start + _BLOCK].astype(np.int64)
-        high, low = part >> 16, part & 0xFFFF
+        high, low = part >> 16, part & 0xFFFF  # With 16-bit halves, the sum of squares is exact in int64.
         squares += (int(high @ high) << 32) + (int(high @ low) << 17) + int(low @ low)
     return (squares.bit_length() + 1) // 2

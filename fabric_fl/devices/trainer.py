@@ -208,7 +208,11 @@ class DeviceTrainer:
         )
 
     def _save_mean(self, ended: Round) -> None:
-        """Save the mean of the devices' updates in a finished round to a file, and keep only the two newest means."""
+        """Save the mean of the devices' updates in a finished round to a file, and keep only the two newest means.
+
+        The file holds float64 numbers: the devices' total weight, and then the mean. The JSON file beside it has the
+        weight cap (`most`) and each device's weight (`shares`).
+        """
         mean = ended.sums.mean()
         mean *= 2.0**-USUAL_F
         content = np.concatenate([[sum(ended.shares.values())], mean]).astype("<f8", copy=False)

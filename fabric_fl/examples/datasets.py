@@ -1,7 +1,4 @@
-"""Public tabular data sets for the examples: each one's records by organisation, schema and target variable.
-
-Splits, seeds and training were fixed before anything was trained.
-"""
+"""Public tabular data sets for `fabric-fl example`: each one's records by organisation, schema and target variable."""
 
 from __future__ import annotations
 
@@ -84,7 +81,7 @@ def _preterm_trial_sites() -> list[Site]:
     frame = table("medicaldata", "opt")
     columns: dict[str, Callable[[Any], Any]] = {
         "treated": lambda row: row["Group"] == "T",
-        "days": lambda row: min(row["GA.at.outcome"], 37 * 7),  # a later birth is not before 37 weeks
+        "days": lambda row: min(row["GA.at.outcome"], 37 * 7),  # Follow-up ends at 37 weeks: later births are censored.
         "preterm": lambda row: _parse_yes_no(row["Preg.ended...37.wk"]),
     }
     frame = frame[frame["Preg.ended...37.wk"].str.strip() != ""]

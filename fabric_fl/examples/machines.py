@@ -38,7 +38,7 @@ rounds: {ROUNDS}
 training: {{optimizer: sgd, learning_rate: "0.1", epochs: 2, batch_size: 60}}
 """
 _NEW_PLANT_WEAR = 0.023  # mean daily wear in the plant where the policies are tested
-_F, _BOUND = 24, 1 << 30  # as task files have them
+_F, _BOUND = 24, 1 << 30  # A task's default quantisation: weights change in steps of 2^-_F, by at most _BOUND steps.
 
 Rule = Callable[[Array, Array], Array]
 """A policy: from states `[n, 2]` and days since the last service `[n]`, whether to service each machine today."""
@@ -97,6 +97,7 @@ def run(wear: float, rule: Rule, machines: int, days: int, seed: int | Sequence[
     for _ in range(days):
         state = _state(worn, work)
         serviced = rule(state, age)
+        # A machine wears on one day in four, and then by four times its mean daily wear on average.
         grown = worn + wear * (0.5 + work) * random.exponential(4, machines) * (random.random(machines) < 0.25)
         broken = ~serviced & (random.random(machines) < _risk(grown))
         earned = MIN_EARNINGS + (MAX_EARNINGS - MIN_EARNINGS) * work - BREAKDOWN * broken
@@ -193,10 +194,7 @@ def logs_of(seed: int) -> list[History]:
 
 
 def write_files(home: Path) -> list[Path]:
-    """Write the machine maintenance example into `home`, and return the paths of its files.
-
-    They are one .npz file of simulated transitions for each industrial plant, and the task file.
-    """
+    """Write each plant's simulated transitions (.npz) and the task file into `home`, and return their paths."""
     home.mkdir(parents=True, exist_ok=True)
     files = []
     for plant, days in zip(PLANTS, logs_of(0), strict=True):

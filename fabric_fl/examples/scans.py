@@ -1,7 +1,4 @@
-"""Data of the image example: handwritten digits, divided unevenly (non-IID) among three clinics.
-
-Splits, seeds and training were fixed before anything was trained.
-"""
+"""Data of the image example: handwritten digits, divided unevenly (non-IID) among three clinics."""
 
 from __future__ import annotations
 
@@ -82,6 +79,7 @@ def load() -> tuple[dict[str, Scans], Scans]:
     shares = np.array(
         [[1 - 2 * _RARE_SHARE if digit in often else _RARE_SHARE for often in OFTEN.values()] for digit in range(10)]
     )
+    # Draw each scan's clinic, with the probabilities that `shares` has for its digit.
     owner = (random.random(len(rest.y))[:, np.newaxis] > shares[rest.y].cumsum(axis=1)).sum(axis=1)
     clinics = {name: rest.take(np.flatnonzero(owner == number)) for number, name in enumerate(OFTEN)}
     return clinics, scans.take(np.arange(_HELD_OUT))

@@ -141,10 +141,7 @@ class OrganisationContext:
             self.table.belongs_to(self.private, self.rules)
 
     def trainer_in(self, task: Task) -> Trainer:
-        """Return the `Trainer` object with which this organisation trains in a task.
-
-        It is the organisation's current trainer, wrapped in an adapter if the task's kind of model needs one.
-        """
+        """Return this organisation's `Trainer` for a task, wrapped in an adapter if the kind of model needs one."""
         require_kind(task.model.kind, task.model.architecture)
         return trainer_in(task.model.kind, self.trainer, self.private)
 

@@ -58,9 +58,9 @@ class Wakeups:
     def predicted_status(self, last: TaskStatus, organisation: str) -> TaskStatus | None:
         """Return the task's status as chaincode events imply it, if they show that all trainers have submitted updates.
 
-        This saves a ledger query. Otherwise return None, and the caller reads the ledger. Each trainer submits once, so
-        it is enough to count the events. If a broken connection has dropped some, the count is too low and the result
-        is None.
+        This saves a ledger query. Otherwise return None, and the caller reads the ledger. It applies to rounds in which
+        each trainer submits a commitment once and reveals its update later, so counting events is enough. If a broken
+        connection has dropped some, the count is too low and the result is None.
         """
         round_ = last.round
         with self._happened:
@@ -71,7 +71,7 @@ class Wakeups:
                 len(round_.selected),
             ):
                 return None
-            del self._counts[_SUBMIT]  # others may have revealed already, and are not waited for again
+            del self._counts[_SUBMIT]  # The counts of reveals stay, so that the next `wait` includes them.
         return last.with_all_submitted(organisation)
 
     def wait(self, seconds: float, awaited: Mapping[str, int], defer_s: float = 0.0) -> None:

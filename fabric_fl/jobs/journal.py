@@ -258,10 +258,7 @@ class Journal:
         return path if path.exists() else path.with_name(_PUBLISHED)
 
     def forget_masked(self, base: str | None = None) -> None:
-        """Delete this task's private copies of published masked updates, which `keep_masked` made.
-
-        If `base` is given, updates that were trained from the model with that digest are kept.
-        """
+        """Delete the copies that `keep_masked` made, except those trained from the model with the digest `base`."""
         if self._masked is None or base is None:  # A search in every round would slow a long task down.
             self._masked = set(self._folder.glob(f"*/{_PUBLISHED}"))
         for path in tuple(self._masked):

@@ -1,4 +1,8 @@
-"""Tell the user of each round that selected their organisation and did not use its update: why, and what would help."""
+"""Tell the user of each round that selected their organisation and did not use its update: why, and what would help.
+
+The job's loop calls `observe` with each status. In a round's record, `set` lists the trainers that submitted in time,
+`missed` those whose update never arrived or could not be fetched, and `j` is the number of the model to be made.
+"""
 
 from __future__ import annotations
 

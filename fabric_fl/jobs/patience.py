@@ -1,7 +1,8 @@
 """Decide when a validator stops waiting for other organisations: at a deadline, or when they fall silent.
 
-A `patience_s` that the task's creator has given is a deadline. With the default, an organisation is waited for while it
-shows signs of life. In both cases, transfers extend the wait. No wait outlasts `longest_wait_s`, whatever others show.
+A task's `patience_s` is a deadline, unless it has the default value. Then an organisation is waited for while it shows
+signs of life: its working job keeps changing a small file in its blob store. In both cases, transfers of files extend
+the wait. No wait outlasts `longest_wait_s`. When a wait ends, the caller votes to continue without the organisation.
 """
 
 from __future__ import annotations
@@ -118,7 +119,7 @@ class Patience:
         return began_in_time or time.monotonic() - self._transfer_at < seconds
 
     def _pause_for_turns(self, awaited: Collection[str]) -> None:
-        """Start all waits again while an awaited organisation takes turns with others in this process."""
+        """Start all waits again while an awaited organisation queues to train in this process, as in a simulation."""
         is_taking_turns = any(map(self._lookout.is_taking_turns, awaited))
         if is_taking_turns or self._was_taking_turns:  # Its turn may have lasted until a moment ago.
             self._turn_at = time.monotonic()

@@ -47,7 +47,7 @@ class ExpiredRounds:
     Attributes:
         rounds: The number of old rounds examined so far.
         left: Digests of those rounds' blobs that remain in the store, because they are needed or could not be deleted.
-        unsettled: Digests of those rounds' models whose loss is not yet known, by round number.
+        unsettled: Digests of those rounds' models whose loss is unknown until the round is settled (paid), by round.
         best: Digest of the model with the lowest loss among those rounds; empty while no loss is known.
         loss: The best model's loss, in millionths.
     """
@@ -148,8 +148,8 @@ class Retention:
     def _delete_next_rounds(self, status: TaskStatus, expired: ExpiredRounds) -> bool:
         """Delete the stored updates and models of the oldest rounds not yet cleaned up; return whether more are due.
 
-        One call handles at most `_MAX_ROUNDS_PER_STEP` rounds, and records its progress in `expired`. The rounds of the
-        task's newest `horizon_rounds` models are kept.
+        One call handles at most `_MAX_ROUNDS_PER_STEP` rounds, and records its progress in `expired`. `j` counts
+        models, and falls behind the round's `number` when a round is aborted.
         """
         context, newest = self._context, status.head.j
         needed = self._needed_digests(status)

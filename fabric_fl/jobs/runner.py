@@ -72,6 +72,7 @@ class Job:
         member, task = self._member, self._context.task
         with contextlib.ExitStack() as stack:
             stack.enter_context(member.store.background_uploads(self._report_transfer, task.k + _MODEL_FILES))
+            # In a task with `sending: sealed`, the job reads from a local copy of the ledger, which `follow` opens.
             if task.sending is not None and member.follow is not None:
                 # The roles also write through this client, so it knows what its copy of the ledger must contain.
                 self._context.ledger = stack.enter_context(member.follow())

@@ -61,8 +61,9 @@ class _State:
 class Scaffold:
     """Computes and stores an organisation's SCAFFOLD correction (its control variate minus the global one) in a task.
 
-    A task from an earlier release has no version number (`v`) in its training settings. It keeps that release's
-    formula, which takes the organisation's update before clipping and its own number of training steps.
+    The trainer calls `correction` before it trains, `remember` afterwards, and `catch_up` between rounds. A task from
+    an earlier release has no version (`v`) in its training settings. It keeps the "first rule", which takes the
+    organisation's update before clipping and its own number of training steps.
     """
 
     def __init__(self, context: JobContext) -> None:
@@ -85,9 +86,7 @@ class Scaffold:
         return Tensors(dict(zip(model.tensors.names, self._started.correction, strict=True)))
 
     def remember(self, j: int, result: TrainResult, sent: Tensors, unit: float) -> None:
-        """Save this organisation's update and the SCAFFOLD gradient correction that it trained with.
-
-        The next round's correction is computed from both.
+        """Save this organisation's update and the correction that it trained with, which give the next correction.
 
         Args:
             j: The number of the global model that the update is for.

@@ -122,6 +122,7 @@ class SignOfLife:
             is_transferring = any(
                 transfer.started_at < long_ago for transfer in (*self._store.downloads(), *self._store.uploads())
             )
+            # A step counts as work after a third of an interval, plus 1.5 times the length of a step that just failed.
             is_in_long_step = self._step_since < long_ago - 1.5 * self._failed_after_s
             if is_transferring or (not self._has_deadline and (has_worked or is_in_long_step)):
                 self._may_exist = True

@@ -1,4 +1,8 @@
-"""What a member needs to read other members' stores: their present addresses, and TLS with its Fabric identity."""
+"""Find other members' blob stores, and connect to them by TLS with this organisation's Fabric identity.
+
+An address comes from participant.json or from the ledger, where a member publishes its present and former addresses.
+Another member chose a published address, so it is trusted less: it could point to a server in this private network.
+"""
 
 from __future__ import annotations
 
@@ -116,6 +120,7 @@ class StoreAccess:
         return context
 
     def _current(self, msp_id: str, configured: str | None) -> str | None:
+        """Return a store's newest address. A guest, whose store another member hosts, follows that host's moves."""
         url, published = configured, self._published()
         if (address := published.get(msp_id)) is not None:
             url = moved(configured, address.url, address.former) if configured else address.url
@@ -138,7 +143,10 @@ class StoreAccess:
             return self._addresses
 
     def _query_addresses(self, profile: ConnectionProfile) -> bytes:
-        """Ask the own peers, or another member's if they lack the contract: digests expose a false address."""
+        """Query this organisation's peers, or another member's if they lack the contract.
+
+        A false address in the answer cannot supply false data, because every blob is checked against its digest.
+        """
         from hlf.gateway import EvaluateError, connect
         from hlf.gateway.peer import query_own_peers
 

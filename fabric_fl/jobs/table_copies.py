@@ -1,4 +1,7 @@
-"""Delete an organisation's stored copies of its data once analyses have ended, and erase one patient on request."""
+"""Delete an organisation's stored copies of its data once analyses have ended, and erase one patient on request.
+
+`DifferencingGuard` keeps these copies to detect when the difference between two analyses would reveal single patients.
+"""
 
 from __future__ import annotations
 

@@ -101,12 +101,8 @@ class Announcer:
                 self._notify(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
 
     def _without_own_organisation(self, wait: Wait) -> Wait:
-        """Return a copy of `wait`, the list of organisations that a task waits for, without this organisation.
-
-        A job thus does not report that it waits for itself. A `Standstill`, the kind of wait that no running job can
-        end, is returned unchanged.
-        """
-        if isinstance(wait, Standstill):  # this job cannot end it, so it concerns this organisation too
+        """Return `wait` without this organisation, so that a job does not report that it waits for itself."""
+        if isinstance(wait, Standstill):  # No running job can end this kind of wait, so it concerns this one too.
             return wait
         return Wait(
             wait.what, tuple(organisation for organisation in wait.organisations if organisation != self._msp_id)

@@ -42,7 +42,7 @@ class BaseTrainer(ABC):
     _terms: str | None = None  # The schema with which the table was last read.
     _selected: tuple[FilterableExamples, FilterableExamples] | None = None  # all examples, and those that train
     _share: HoldoutFraction | None = None
-    _unsplit: Any = None  # All examples, while their split may still depend on the `HoldoutMemory`.
+    _unsplit: Any = None  # All examples, kept if they have duplicates until `hold_out_as_before` splits them again.
 
     def __init__(
         self, data: Any, holdout: Any, reading: ReadingOptions | None, class_weight: Mapping[int, float] | None = None
@@ -55,7 +55,7 @@ class BaseTrainer(ABC):
             from fabric_fl.tabular import local_table
 
             self.table = local_table.OwnTable(data, holdout if share is None else share.value, reading)
-            return
+            return  # `_read` converts the table later, because that needs a task's schema.
         if reading is not None and reading != ReadingOptions():
             logger.warning("`reading` has no effect, because the data are not a table")
         if share is None:
@@ -96,7 +96,7 @@ class BaseTrainer(ABC):
         """Convert the held-out data that the user passed to the container on which this trainer evaluates models."""
 
     def select(self, choose: Callable[[Parts], Mask]) -> bool:
-        """Train only on the examples that `choose` selects; return whether any is excluded."""
+        """Train only on the examples that `choose` selects from all of them; return whether any is excluded."""
         known = self._selected is not None and self._selected[1] is self._data  # False if the data were read again
         everything: FilterableExamples = self._selected[0] if known and self._selected is not None else self._data
         chosen = choose(everything.parts())

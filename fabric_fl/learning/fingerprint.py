@@ -12,7 +12,7 @@ from fabric_fl.learning.datasets.convert import Array
 OUTPUT_TOLERANCE = 1e-3
 """The distance at which two models count as different, relative to the largest expected output."""
 
-_PERIOD = 65_521  # a prime, so that no two rows of a matrix begin alike
+_PERIOD = 65_521  # `fixed_numbers` repeats after so many values. It is a prime, so that a matrix's rows differ.
 _COMPARED_OUTPUTS = 64
 
 
@@ -59,4 +59,4 @@ def fixed_numbers(shape: tuple[int, ...], place: int) -> Array:
     """
     drawn = hashlib.shake_256(b"fl/probe/v1").digest(2 * _PERIOD)
     numbers = (np.frombuffer(drawn, "<u2") / 32768 - 1).astype(np.float32)
-    return np.resize(np.roll(numbers, -101 * place), shape)
+    return np.resize(np.roll(numbers, -101 * place), shape)  # Each `place` starts at another offset; 101 is arbitrary.

@@ -31,6 +31,7 @@ _METRICS = {"AUC": "auc", "Precision": "precision", "Recall": "recall"}
 _METRICS |= {"MeanAbsoluteError": "mae", "mean_absolute_error": "mae", "RootMeanSquaredError": "rmse"}
 _METRICS |= dict.fromkeys(("BinaryAccuracy", "CategoricalAccuracy", "SparseCategoricalAccuracy", "acc"), "accuracy")
 _METRICS |= dict.fromkeys(("binary_accuracy", "categorical_accuracy", "sparse_categorical_accuracy"), "accuracy")
+# TensorFlow Federated adds these metrics to every model, so they are skipped without being reported as unknown.
 _ADDED_BY_TFF = ("_WeightedMeanLossMetric", "NumExamplesCounter", "NumBatchesCounter")
 _WITHOUT_EFFECT = ("name", "fn", "dtype", "jit_compile", "is_legacy_optimizer", "training", "foreach", "fused")
 
@@ -187,6 +188,7 @@ def _top_level_package_name(thing: Any) -> str:
 
 
 def _torch_loss_settings(module: Any) -> dict[str, Any]:
+    # A tensor such as the class weights becomes the word "given", so it differs from a default loss, which has none.
     tensors = {name: "given" for name, _ in module.named_buffers()}
     return {name: value for name, value in vars(module).items() if not name.startswith("_")} | tensors
 

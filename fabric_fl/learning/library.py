@@ -1,6 +1,7 @@
 """`ModelLibrary`: what fabric-fl needs to know about a library's models and data, and the lookup of that class.
 
-A library is found by the package of an object's class, and is loaded only when such an object is met.
+A "library" is a framework such as Keras or PyTorch. Its `ModelLibrary` is found by the top-level package of an object's
+class, and is loaded only then. Other packages add one through an entry point in `GROUP`, named after that package.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ class DescribedLibrary(ModelLibrary):
     """A library whose models a task can describe, so that fabric-fl's built-in loops train them.
 
     Attributes:
-        required: By each argument that `create_task` needs besides the loss, what to say if it is missing.
+        required: The error message for each argument that `create_task` needs besides the loss, by argument name.
         is_model_kept: Whether the creator's process keeps the model, because a task cannot hold its code.
     """
 

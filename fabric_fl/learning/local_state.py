@@ -49,9 +49,7 @@ class LocalState:
             ) from error
 
     def save(self, number: int, tensors: Tensors) -> None:
-        """Write the tensors kept from the round of model `number` to disk, as float32; delete older rounds' files.
-
-        The two newest files are kept, because a round may be repeated from the state before it.
+        """Write the tensors kept from the round of model `number` to disk, as float32; keep the two newest files.
 
         Raises:
             LearningError: The tensors cannot be written.

@@ -16,8 +16,6 @@ def train_local_model(
 ) -> ModelBlob:
     """Train and return a model on this organisation's data only, as a baseline for the federated model.
 
-    Training starts from the task's initial weights, and nothing is sent.
-
     Args:
         trainer: The organisation's trainer.
         task: The task's training settings.

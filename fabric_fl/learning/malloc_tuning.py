@@ -1,11 +1,7 @@
 """Tune glibc's malloc to keep freed memory for the next round of training.
 
-The C library returns blocks above 32 MB to the kernel as soon as they are freed. Weights, update and quantised update
-of every round then begin in fresh pages, which the kernel has to clear; below a virtual machine its host has to find
-them, too. (TensorFlow keeps the memory of its own tensors where it computes with oneDNN.)
-
-References:
-    mallopt(3), malloc_trim(3)
+The C library returns blocks above 32 MB to the kernel as soon as they are freed. Each round would then put its weights
+and update into fresh pages, which the kernel has to clear first. See mallopt(3) and malloc_trim(3).
 """
 
 from __future__ import annotations
@@ -15,7 +11,7 @@ import os
 import threading
 
 _M_TRIM_THRESHOLD, _M_MMAP_MAX = -1, -4
-_KEEP_FREED = {_M_MMAP_MAX: 0, _M_TRIM_THRESHOLD: 2**31 - 1}
+_KEEP_FREED = {_M_MMAP_MAX: 0, _M_TRIM_THRESHOLD: 2**31 - 1}  # Allocate on the heap only, and do not shrink it.
 _DEFAULT = {_M_MMAP_MAX: 65536, _M_TRIM_THRESHOLD: 128 * 1024}
 _MALLOC_VARIABLES = ("MALLOC_MMAP_MAX_", "MALLOC_TRIM_THRESHOLD_", "GLIBC_TUNABLES")
 
@@ -59,10 +55,7 @@ class KeptMemory:
 
 
 def _apply_malloc_options(values: dict[int, int]) -> None:
-    """Set glibc's malloc options with `mallopt`; when restoring the defaults, also return free memory to the kernel.
-
-    Nothing happens if the C library lacks `mallopt`, or if environment variables already configure malloc.
-    """
+    """Set glibc's malloc options with `mallopt`; when restoring the defaults, also return free memory to the kernel."""
     library = ctypes.CDLL(None)
     if not hasattr(library, "mallopt") or any(name in os.environ for name in _MALLOC_VARIABLES):
         return

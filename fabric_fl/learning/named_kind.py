@@ -1,4 +1,7 @@
-"""`Kind`, the form of a kind of model that names its code by import paths. Released plug-ins use it."""
+"""`Kind`: a way for plug-ins to declare a kind of model, such as `keras`, by import paths instead of a subclass.
+
+The registry converts it to a `ModelKind`, whose methods describe, train and export the models of that kind.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +65,7 @@ class Kind:
         parts["trainers"] = (lambda: map(import_object, self.trainers)) if self.trainers else None
         parts["optimizers"] = (lambda: import_object(self.optimizers)) if self.optimizers else None
         parts["losses"] = (lambda: import_object(self.losses)) if self.losses else None
-        if self.follow_up == "":  # No task follows, not even the survival curves of a plan.
+        if self.follow_up == "":  # None keeps the default follow-up task (survival curves); "" turns even that off.
             parts["follow_up"] = lambda *_: None
         hooks = AnalysisHooks(**{hook.name: parts.pop(hook.name) for hook in dataclasses.fields(AnalysisHooks)})
         vars(kind).update(parts, hooks=hooks, fixed=self.fixed)

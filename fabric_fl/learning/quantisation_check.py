@@ -1,4 +1,8 @@
-"""Check that a task's `quantisation` neither clips the update of a user's `fit` nor rounds it away."""
+"""Check that a task's `quantisation` neither clips the update of a user's `fit` nor rounds it away.
+
+Updates are sent as integers: each change of a weight is multiplied by 2^f, rounded, and clipped to ±`bound`. So changes
+above bound / 2^f are clipped, and those below half of 1 / 2^f become 0.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +31,9 @@ def require_representable(
 ) -> None:
     """Stop before an update is sent if quantising it would give a wrong model that the task does not ask for.
 
-    A task asks for clipping with a norm bound or a smaller `bound` than the default, and for rounding with a smaller
-    `f`. Rounding is an error only in the first round, because the updates of a model that converges become tiny.
+    Clipping counts as intended if the task has a smaller `bound` than the default, or a limit on the update's L2 norm
+    that is at least as strict. Rounding counts as intended with a smaller `f` than the default. It is an error only in
+    the first round, because the updates of a model that converges become tiny.
 
     Args:
         task: The task's record.
@@ -53,7 +58,7 @@ def require_representable(
             advice_for(largest[worst]),
         )
     lost = {name: size for name, size in largest.items() if 0 < size <= _step(task) / 2}
-    is_whole = len(lost) == np.count_nonzero(list(largest.values()))
+    is_whole = len(lost) == np.count_nonzero(list(largest.values()))  # The whole update would round to 0.
     if not is_whole:
         lost = {name: size for name, size in lost.items() if size > _NOTICEABLE * _magnitude(model.tensors[name])}
     if not lost or not (is_whole or number == 1):
@@ -65,13 +70,16 @@ def require_representable(
     matters = is_whole or _changes_loss(model, delta, lost, loss_of)
     if matters and number == 1 and task.quantisation.f >= USUAL_F:
         raise _quantisation_error(message, advice)
-    if matters is not False:
+    if matters is not False:  # None means that the effect is unknown, which also deserves the warning.
         harmless = "the model has converged" if is_whole else "it has no effect, like a bias before a normalisation"
         logger.warning("%s. That is harmless if %s. Otherwise: %s", message, harmless, advice)
 
 
 def _step(task: Task) -> float:
-    """Return the smallest change that an update can hold. Masked updates leave room for the sum of their group."""
+    """Return about the smallest change that an update can hold.
+
+    With secure aggregation, updates are scaled down until their group's sum fits 30 bits, which makes the step coarser.
+    """
     room = 1 if task.masking is None else len(task.trainers) // task.masking.groups * task.quantisation.bound / 2**29
     return max(1, room) * 2.0**-task.quantisation.f
 
@@ -79,7 +87,7 @@ def _step(task: Task) -> float:
 def _changes_loss(
     model: ModelBlob, delta: Tensors, lost: Mapping[str, float], loss_of: Callable[[ModelBlob], float]
 ) -> bool | None:
-    """Return whether the held-out loss depends on the changes of the arrays in `lost`; None without a holdout."""
+    """Return whether the held-out loss depends on the changes of the arrays in `lost`; None if that is unknown."""
 
     def loss_without(omitted: Mapping[str, float]) -> float:
         arrays = model.tensors.items()

@@ -1,8 +1,9 @@
 """Registry of model kinds, through which trainers, analyses and other packages plug into the core.
 
-The tables below name each kind's class as ``module:name``, which is imported when it is needed. Other packages add
-theirs through the entry point `fabric_fl.kinds`. An analysis is listed by its own class, from which its `ModelKind`
-is derived.
+A task names its kind of model, such as `keras` or `cox`, and that kind's `ModelKind` describes, trains and exports the
+model. The tables below name each kind's class as ``module:name``, which is imported when it is needed. Other packages
+add theirs through the entry point `fabric_fl.kinds`. A statistical analysis is listed by its `Analysis` class, from
+which its `ModelKind` is derived.
 
 A task's creator may name a kind that is not listed. Its task file then names the files of its model, and every
 organisation takes part from a program, with a trainer that knows the kind.
@@ -40,7 +41,7 @@ FILE_EXPORT = {"file": Export("fabric_fl.learning.models.model_file:save_model",
 
 MASKED_SUMS: Mapping[str, Any] = {
     **SUMS,
-    "quantisation": {"f": 13, "bound": 1 << 30},  # so that digits are exact, see analyses/encoding.py
+    "quantisation": {"f": 13, "bound": 1 << 30},  # Totals are sent as digits; see analyses/encoding.py.
     "masking": {"groups": 1},
     "scoring": {"rule": "none"},
 }
@@ -60,7 +61,7 @@ AUXILIARY: Mapping[str, str] = {
     "counts": "fabric_fl.analyses.jobs.auxiliary_kinds:CountsKind",
     "worth": "fabric_fl.analyses.jobs.auxiliary_kinds:BenefitKind",
 }
-"""The `ModelKind` of the tasks before and after a task on tables."""
+"""The helper tasks that count records before a task on tables, and measure the common model's benefit after it."""
 
 STUDIES: Mapping[str, str] = {
     "linear": "fabric_fl.analyses.kinds.regressions:Linear",
@@ -153,7 +154,7 @@ def kind_of(name: str) -> ModelKind:
         return CROSSED[name]
     try:
         added = load_plugin(name)
-    except AddedKindError as error:  # `require_kind` refuses what needs it; a page of all tasks goes on without it
+    except AddedKindError as error:  # Listing tasks must still work. `require_kind` raises if the kind is used.
         logger.warning("%s", error.message)
         return UNKNOWN
     return (None if added is None else _added_kind(name, added.target)) or UNKNOWN
@@ -234,7 +235,7 @@ def require_loss(kind: str, loss: str) -> None:
 
 
 def _require_one_of(known: Collection[str], name: str, begins: str, everywhere: bool = False) -> None:
-    """Reject an unknown optimizer or loss. Unless no kind has it (`everywhere`), suggest those that do."""
+    """Reject an unknown optimizer or loss. Suggest kinds that have it, unless all reject it (`everywhere`)."""
     if name in known:
         return
     tables = {other: (KINDS[other].optimizers, KINDS[other].losses) for other in (() if everywhere else MODELS)}
@@ -305,7 +306,7 @@ def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
 def export_forms() -> dict[str, Export]:
     """Return the export formats of all built-in kinds, by name."""
     listed = [*(KINDS[name].exports for name in MODELS), XGBOOST_EXPORT]
-    return {name: form for exports in listed for name, form in exports.items()}  # without loading a study
+    return {name: form for exports in listed for name, form in exports.items()}  # without importing any analysis
 
 
 def export_of(kind: str, form: str) -> Export:

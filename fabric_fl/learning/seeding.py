@@ -1,4 +1,8 @@
-"""Seed the global random generators of Python, numpy, PyTorch, TensorFlow and Keras for an organisation's own code."""
+"""Seed the global random generators of Python, numpy, PyTorch, TensorFlow and Keras for a user's training code.
+
+In each round, a trainer seeds them and then calls the user's function `fit`. Each round must draw other numbers, for
+example for dropout, but a round that is repeated with the same seed should draw the same ones.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,8 @@ logger = logging.getLogger(__name__)
 GLOBAL_RNG_LOCK = threading.RLock()
 """Held while code runs that may use these generators. Organisations in one process take turns with it."""
 
-_MOST_SEEDS = 1000  # Each seed leaves a few of TensorFlow's kernels behind.
+_MOST_SEEDS = 1000
+"""After so many seeds, TensorFlow's kernel cache is cleared to free memory, because each seed adds kernels to it."""
 
 
 @contextmanager
@@ -34,16 +39,17 @@ def seeded(seed: int) -> Iterator[None]:
 
 
 class _TensorFlowSeeds:
-    """Seeds TensorFlow and Keras without rewinding the random operations of functions that are already traced.
+    """Seeds TensorFlow and Keras without restarting the random sequences of already compiled `tf.function`s.
 
-    A traced function keeps the seed with which it was traced. `tf.random.set_seed` clears TensorFlow's cached kernels,
-    so such a function would draw the same numbers in every round, and would be optimised again. This class keeps the
-    kernels, so the function continues its sequence. It clears them only if a repeated seed must give the same numbers.
+    Such a function keeps the seed with which it was traced (compiled). Its position in the random sequence is stored in
+    TensorFlow's cached kernels, the objects that run its operations. `tf.random.set_seed` clears that cache, which
+    "rewinds" the function: it would draw the same numbers in every round. So this class keeps the cache, and clears it
+    only if a seed that was used before must give the same numbers again, or after `_MOST_SEEDS` seeds.
     """
 
     def __init__(self) -> None:
-        self._used: set[int] = set()
-        self._generator: object = None
+        self._used: set[int] = set()  # the repeatable seeds since this object last cleared the cache
+        self._generator: object = None  # TensorFlow's internal generator after the last call of `seed`
         self._rewinds = 0
 
     def seed(self, seed: int, *, is_repeatable: bool) -> None:
@@ -61,6 +67,8 @@ class _TensorFlowSeeds:
         if is_repeatable:
             self._used.add(seed)
         with ExitStack() as restore:
+            # `set_seed` has no option to keep the cache. It clears it by calling `TFE_ContextClearCaches`, so that
+            # private function is replaced by one that does nothing until this block ends.
             library = sys.modules.get("tensorflow.python.pywrap_tfe")
             if not must_clear and (clear := getattr(library, "TFE_ContextClearCaches", None)):
                 restore.callback(setattr, library, "TFE_ContextClearCaches", clear)
@@ -73,12 +81,16 @@ class _TensorFlowSeeds:
         self._generator = _of_tensorflows_context("_rng")
 
     def rewinds(self) -> int:
-        """Return a number that rises whenever traced functions have been rewound, also by the user's own code."""
+        """Return how often the kernel cache was cleared. If this number changes, the caller must trace its model again.
+
+        The user's code may have cleared it too, by calling `tf.random.set_seed`. That call replaces TensorFlow's
+        internal generator `_rng`, so a generator other than the remembered one counts as one more clearing.
+        """
         return self._rewinds + (_of_tensorflows_context("_rng") is not self._generator)
 
 
 TENSORFLOW_SEEDS = _TensorFlowSeeds()
-"""The one object that seeds TensorFlow for own code. Use it only while you hold `GLOBAL_RNG_LOCK`."""
+"""The only instance, because TensorFlow's seed and cache belong to the whole process. Hold `GLOBAL_RNG_LOCK` for it."""
 
 
 class ConstantSeedCheck:
@@ -90,7 +102,10 @@ class ConstantSeedCheck:
 
     @contextmanager
     def around_fit(self, seed: int) -> Iterator[None]:
-        """Compare the generators that the block has used or seeded with their state after the previous `fit`."""
+        """Wrap one call of `fit`, and warn if a generator that it used ends in the same state as after the last call.
+
+        `seed` is the round's seed. If it differs from the last one, equal states show that `fit` has set its own.
+        """
         before = _generator_states()
         yield
         states = {name: state for name, state in _generator_states().items() if state != before[name]}

@@ -55,7 +55,8 @@ def _differing_weight_names(
 ) -> list[str]:
     with np.errstate(all="ignore"):  # Enlarged weights may overflow; what is not finite is not compared.
         moves = [_largest_finite_or_zero(abs(after - before)) for after, before in zip(expected, start, strict=True)]
-        # A gradient that is 0 in theory is rounding noise, which is small only beside the other gradients.
+        # Beyond float32 rounding, a weight may differ by 0.1% of its own step. The second term tolerates a gradient
+        # that is 0 in theory: its step is only rounding noise, so it is compared with the largest step of any weight.
         return [
             name
             for name, before, mine, theirs, move in zip(names, start, expected, actual, moves, strict=True)

@@ -1,7 +1,4 @@
-"""Validate what a trainer's methods return, right after the call, so that errors reach the trainer's author.
-
-Results that every released version accepted are still accepted.
-"""
+"""Validate what a trainer's methods return, right after the call, so that errors reach the trainer's author."""
 
 from __future__ import annotations
 
@@ -150,7 +147,7 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
         logger.warning("%s fails before the first round, and is called again after it: %r", method, error)
         return
     if compares:
-        metrics["loss"]
+        metrics["loss"]  # `Metrics` raises TrainerError if the key is missing.
     elif "loss" not in metrics:
         logger.warning("%s returns no loss, so the quality of the models cannot be shown", method)
     for name, value in metrics.items():

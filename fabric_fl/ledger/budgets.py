@@ -8,7 +8,7 @@ from fl_chaincode.records import Budget
 
 def spent_of(budget: Budget) -> str:
     """Return the epsilon that has been spent of a privacy budget, as text with two decimals, rounded up."""
-    whole = -(-budget.used // 10_000)
+    whole = -(-budget.used // 10_000)  # `used` is an epsilon in millionths, so these are hundredths.
     return f"{whole // 100}.{whole % 100:02}"
 
 
@@ -19,10 +19,10 @@ def spent_at(budget: Budget, epsilon: float) -> tuple[int, ...]:
     without subsampling. No value is lower than the one that the ledger has already recorded in `budget`.
     """
     wanted = round(epsilon * 10**6)
-    if wanted <= -(-budget.used // 10_000) * 10_000:
+    if wanted <= -(-budget.used // 10_000) * 10_000:  # It is at most the rounded value that `spent_of` shows.
         return budget.spent
     low, high = 0, privacy_accountant.UNIT * 100
-    while high - low > 1:
+    while high - low > 1:  # Bisect for the smallest divergence per unit of order that reaches `wanted`.
         middle = (low + high) // 2
         enough = privacy_accountant.spent_epsilon(budget.delta, _gaussian_divergences(middle)) >= wanted
         low, high = (low, middle) if enough else (middle, high)

@@ -20,7 +20,7 @@ from fabric_fl.ledger.display_names import called, listed
 from fl_chaincode.records import CANCELLED, MASKING, Declaration, Head, Task
 
 Weights = Mapping[tuple[str, str], int]
-"""Members' weights by (task, member). A member that has not joined yet is assumed to have its usual weight."""
+"""Members' weights by (task, member). A member that has not joined yet is assumed to have its most frequent weight."""
 _Group = tuple[tuple[str, int], ...]
 """The terms of one sum, as (member, weight)."""
 _THREE = 3
@@ -64,6 +64,7 @@ def masked_tasks(ledger: FLLedger) -> list[Task]:
 
     This omits tasks that were cancelled before their first round, and linked analyses, which publish no such sums.
     """
+    # These tasks were cancelled in round 1, without a model. Those that selected no trainer have published no sum.
     waited = [head.task for head in ledger.records(Head, {"status": CANCELLED}) if (head.round, head.j) == (1, 0)]
     unopened = [task for task in waited if not ledger.round(task, 1).selected]
     return [
@@ -261,10 +262,7 @@ class _Elimination:
             self._add_equation(group)
 
     def _add_equation(self, group: _Group) -> None:
-        """Add the equation for one published sum of updates, keeping the linear system in reduced row echelon form.
-
-        `group` lists the sum's terms as (member, weight).
-        """
+        """Add the equation for one sum of (member, weight) terms, keeping the system in reduced row echelon form."""
         prime, size = self.prime, len(self.members)
         mine = {self.places[member]: times for member, times in group}
         known = [(self.rows[place], times) for place, times in mine.items() if place in self.rows]
@@ -304,6 +302,9 @@ class _Elimination:
         whose sums the solution needs. `reader` is None if anyone can solve for the update. Otherwise it is another
         member that can do so because it knows its own update.
         """
+        # A pivot row without free variables gives an update to anyone. If two rows are proportional in their free
+        # variables, these cancel, which leaves an equation in two updates. `alike` collects such rows; a free variable
+        # counts as a row in which only it occurs.
         free = [place for place in range(len(self.members)) if place not in self.rows]
         alike: dict[tuple[int, ...], list[tuple[int, int]]] = {
             tuple(int(place == other) for other in free): [(place, 0)] for place in free
@@ -339,10 +340,7 @@ class _Elimination:
         return self._groups_with_nonzero_coefficient(row.groups)
 
     def _groups_with_nonzero_coefficient(self, amounts: Sequence[int]) -> list[_Group]:
-        """Return the groups of members whose sums of updates have a non-zero coefficient in a linear combination.
-
-        `amounts` has one coefficient for each of the linearly independent sums in `self.basis`.
-        """
+        """Return the groups in `self.basis` whose coefficient in the linear combination `amounts` is not zero."""
         return [group for group, amount in zip(self.basis, amounts, strict=False) if amount]
 
     def _subtract_row_multiple(self, row: _Row, factor: int, other: _Row) -> None:

@@ -46,10 +46,7 @@ class Sentence(str):
 
 
 def joined(between: str, texts: Iterable[str]) -> Sentence:
-    """Join texts with the separator `between`, keeping track of which parts are MSP IDs.
-
-    The result is a `Sentence`, a string in which the IDs can later be replaced by the organisations' display names.
-    """
+    """Join texts with the separator `between` into a `Sentence`, which keeps track of the MSP IDs in them."""
     parts: list[tuple[str, bool]] = []
     for text in texts:
         if parts and between:
@@ -59,18 +56,12 @@ def joined(between: str, texts: Iterable[str]) -> Sentence:
 
 
 def called(msp_id: str) -> Sentence:
-    """Return an MSP ID as a string that is marked for later replacement by the organisation's display name.
-
-    The function `named` does the replacing.
-    """
+    """Return an MSP ID as a `Sentence`, in which the function `named` can replace it by a display name."""
     return Sentence(msp_id, [(msp_id, True)])
 
 
 def organisations(msp_ids: Iterable[str], between: str = ", ") -> Sentence:
-    """Join MSP IDs into a string such as "Org1MSP, Org2MSP", marked for later replacement by display names.
-
-    The function `named` does the replacing.
-    """
+    """Join MSP IDs into a `Sentence` such as "Org1MSP, Org2MSP", in which `named` can replace them."""
     return joined(between, map(called, msp_ids))
 
 

@@ -128,7 +128,9 @@ class MaskedTasks:
         """Return the aggregation weight that a member used in other secure aggregation tasks on the same data, or None.
 
         The member must use that weight in `task` too, because differing weights would allow a differencing attack. If
-        it has used several weights, as older releases of fabric-fl allowed, the most frequent one is returned.
+        it has used several weights, as older releases of fabric-fl allowed, the most frequent one is returned. Tasks
+        whose sums can be subtracted from this task's decide; only if the member joined none do other training tasks
+        count.
         """
         joined = [
             other

@@ -153,7 +153,10 @@ class MemberCalls(ContractCalls):
         return self._read_all(Participant, "participants:List")
 
     def publish_store(self, url: str, *, replaces: str | None = None) -> StoreAddress:
-        """Publish the address of the organisation's blob store. `replaces` is the one that the others' files name."""
+        """Publish the address of the organisation's blob store, from which the others download its updates.
+
+        `replaces` is an earlier address: members whose local settings still name it then use `url` instead.
+        """
         return self._write(StoreAddress, "stores:Publish", {"url": url} | ({"replaces": replaces} if replaces else {}))
 
     def store_addresses(self) -> tuple[StoreAddress, ...]:
@@ -230,8 +233,5 @@ class MemberCalls(ContractCalls):
 
 
 def _parse_budget(value: Mapping[str, Any]) -> Budget:
-    """Parse the `Budget` record from a privacy budget query's response, ignoring the response's other fields.
-
-    The spent epsilon need not be read, because `Budget` computes it.
-    """
+    """Parse the `Budget` in a query's response. The other fields are ignored: `Budget` computes the spent epsilon."""
     return Budget.from_json(value["budget"])

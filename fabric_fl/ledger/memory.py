@@ -18,11 +18,7 @@ from hlf.gateway.chaincode_events import ChaincodeEvent
 
 
 class MemoryLedger:
-    """A thread-safe in-memory chain. `client` returns a ledger client for each organisation.
-
-    Args:
-        consortium: The MSP IDs of the consortium's members.
-    """
+    """A thread-safe in-memory chain for the members with these MSP IDs. `client` returns a client for each."""
 
     def __init__(self, consortium: Sequence[str]) -> None:
         self._chain = memory.MemoryLedger(consortium)
@@ -49,6 +45,7 @@ class MemoryLedger:
             with self._changed:
                 transaction = self._chain.endorse(caller, function, *args)
                 self._chain.commit(transaction)
+                # This is the transaction ID that `fl_chaincode.memory` reports in a key's history.
                 self._signed[H("a transaction in memory", self.height, 0)] = SignedCall(
                     caller.msp_id, (function, *args)
                 )

@@ -65,11 +65,14 @@ def refusals(number: int, refused: Mapping[str, str]) -> tuple[Refusal, ...]:
 
 
 def last_refusals(ledger: FLLedger, status: TaskStatus) -> tuple[Refusal, ...]:
-    """Return the updates that were rejected in a task's previous round, grouped by reason."""
+    """Return the updates that were rejected in a task's previous round, grouped by reason.
+
+    A committed round lists them in its model's record, and an aborted round in its own record.
+    """
     number = status.round.number - 1
     if status.model.round == number:
         return refusals(number, status.model.refused)
-    if number < 1 or not status.round.moved:  # Rejected trainers would be in `moved`, so skip the query.
+    if number < 1 or not status.round.moved:  # `moved`, the trainers selected last, includes any that were rejected.
         return ()
     return refusals(number, ledger.round(status.task.id, number).refused)
 

@@ -80,11 +80,7 @@ class Action:
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
-        """Build an `Action`, a contract call that an organisation should make next, from the contract's JSON.
-
-        All fields except `function`, `when`, `task`, `round`, `kind` and `attempt` are further arguments of the call,
-        and go into the dictionary `about`.
-        """
+        """Build an `Action` from the contract's JSON. Fields without an attribute of their name go into `about`."""
         fields = dict(value)
         own = {name: fields.pop(name, None) for name in ("task", "round", "kind", "attempt")}
         return cls(function=fields.pop("function"), when=fields.pop("when"), about=fields, **own)
@@ -161,6 +157,7 @@ class TaskStatus(Answer):
         """
         if self.round.status not in (SEALED, DISPUTED):
             return False
+        # Once a quorum (`q`) has voted to close this attempt, validators that have not attested are not awaited.
         silence_counts = len(self.votes.get(CLOSE, {}).get(self.round.attempt, ())) >= self.round.q
         return decide(self.round, self.attestations, silence_counts, aggregate=None).kind in (FIX, DISPUTE)
 

@@ -35,10 +35,7 @@ class TableVersions:
 
     @classmethod
     def of(cls, records: Iterable[Masking]) -> TableVersions:
-        """Collect the version of each member's data table in each task, from the ledger's `Masking` records.
-
-        A member writes such a record when it joins a secure aggregation task.
-        """
+        """Collect the versions from the `Masking` records, which members write when they join a masked task."""
         return cls({(record.task, record.participant): record.number for record in records})
 
     def without(self, task: str) -> TableVersions:
@@ -53,6 +50,8 @@ class TableVersions:
         is a member that could compute the update, or None if anyone could.
         """
         sums = self._tables_in_each_sum(tasks)
+        # These members use a later table version. Without any, `cases` stand as they are. Otherwise each case is tried
+        # for anyone (None), for its original reader, and for each of these members, which know all their own versions.
         several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})
         left = []
         for case in cases:

@@ -137,7 +137,12 @@ class ContractCalls:
         return (self._origin or self)._call_with_retry(self._contract.submit, function, *map(_encode_argument, args))
 
     def _call_with_retry(self, call: Callable[..., bytes], function: str, *args: str) -> bytes:
-        """Call the contract, retrying transient gateway errors with backoff. A rejection raises `LedgerRefused`."""
+        """Call the contract, retrying transient gateway errors with backoff. A rejection raises `LedgerRefused`.
+
+        A rejection is not raised at once if the gateway reports too few endorsements (`DISAGREEMENT`), because a peer
+        may only lag behind. An error that changed nothing, and is not known to be transient or permanent
+        (`is_doubtful`), is retried for at most `DOUBTFUL_RETRY_S`.
+        """
         backoff: Backoff | None = None
         doubt: Backoff | None = None
         if self._unanswered_since is None:

@@ -79,7 +79,8 @@ class Stopped(Standstill):
 class NewPatients(Standstill):
     """The state of a repeated analysis that cannot start until three organisations have enough new patients.
 
-    Only organisations that took part in an earlier run of the analysis count.
+    With fewer, subtracting two runs' totals could reveal one organisation's new patients. Only organisations that took
+    part in an earlier run count.
 
     Attributes:
         renewed: The organisations that already have enough new patients.
@@ -93,11 +94,7 @@ class NewPatients(Standstill):
 
     @property
     def sentence(self) -> Sentence:
-        """The status text, shown after the task's name, for a repeated analysis that is waiting for new patients.
-
-        The text names the organisations that already have enough new patients, and says how many more organisations are
-        needed to reach three.
-        """
+        """The status text after the task's name: which organisations have new patients, and how many more must."""
         patients = f"{in_words(self.least)} new patients"
         have = "has" if len(self.renewed) == 1 else "have"
         known = all_of(self.renewed) + f" {have} {patients}" if self.renewed else f"nobody has {patients} yet"
@@ -106,10 +103,7 @@ class NewPatients(Standstill):
 
 
 def waits(status: TaskStatus) -> tuple[Wait, ...]:
-    """Return what a task's current round is waiting for, as a tuple with one `Wait`, or () if it waits for nobody.
-
-    The `Wait` names the pending step, such as joining or submitting an update, and the organisations it is due from.
-    """
+    """Return the step that a task's current round waits for, as a tuple with one `Wait`; () if there is none."""
     round_ = status.round
     if status.finished or round_.final:
         return ()
@@ -150,11 +144,7 @@ def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:
 
 
 def waits_or_stop(ledger: FLLedger, status: TaskStatus) -> tuple[Wait, ...]:
-    """Return why a task is not progressing, as a tuple with one item, or () if it waits for no organisation.
-
-    The item is a `Stopped` if organisations that the task needs have left for good. Otherwise it is a `Wait`, which
-    names the round's current step and the organisations that have yet to do it.
-    """
+    """Return a `Stopped` as a one-item tuple if the task can never continue, and otherwise the result of `waits`."""
     stop = stopped(ledger, status)
     return waits(status) if stop is None else (stop,)
 
@@ -193,9 +183,6 @@ def declined(ledger: RecordCalls, status: TaskStatus) -> tuple[str, ...]:
 
 
 def _wait_for_missing(what: str, wanted: tuple[str, ...], done: Container[str]) -> tuple[Wait, ...]:
-    """Return a one-item tuple with a `Wait` that lists the organisations in `wanted` but not in `done`; () if none.
-
-    `what` names the step of the round, such as submitting an update, that these organisations still have to do.
-    """
+    """Return a `Wait` for the step `what` with the organisations in `wanted` but not in `done`; () if none."""
     missing = tuple(sorted(organisation for organisation in wanted if organisation not in done))
     return (Wait(what, missing),) if missing else ()

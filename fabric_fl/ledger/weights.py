@@ -12,14 +12,7 @@ UNEQUAL = 3
 
 
 class Weights:
-    """Looks up the aggregation weights that a secure aggregation task's trainers declared when they joined it.
-
-    The weights never change, so they are read from the ledger only once.
-
-    Args:
-        ledger: The ledger client, which is only read.
-        task: The task's ID.
-    """
+    """Looks up the weights that a masked task's trainers declared on joining. They never change, so it reads once."""
 
     def __init__(self, ledger: FLLedger, task: str) -> None:
         self._ledger = ledger
@@ -27,10 +20,7 @@ class Weights:
         self._found: dict[str, int] = {}
 
     def of(self, round_: Round) -> tuple[Mapping[str, int], ...]:
-        """Return {member: aggregation weight} for each group that secure aggregation sums together in a round.
-
-        The result is empty if the round does not use secure aggregation.
-        """
+        """Return {member: weight} for each group whose updates are summed together in a round; () if it is unmasked."""
         if round_.groups is None:
             return ()
         if not self._found:

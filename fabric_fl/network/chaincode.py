@@ -1,4 +1,8 @@
-"""Define how each local organisation's processes of the contract are started."""
+"""Define how each local organisation's processes of the contract are started.
+
+"Rules" are one version of the contract's source code. `Served` names the committed version (`current`) and any approved
+`upgrade`. Each has a process, so that the peers can switch as soon as the upgrade is committed.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,7 @@ def contract_processes(plan: Plan, layout: Layout, served: Served) -> list[Contr
     for organisation in plan.organisations:
         name, owner = f"{chaincode}-{organisation.name}", organisation.name
         if served.current is not None and owner not in elsewhere:
-            # A contract of 0.3.0 or earlier (`has_copy` is false) keeps its address: a change would restart it.
+            # A contract of fabric-fl 0.3.0 or earlier (no `has_copy`) keeps its address: a change would restart it.
             address = loopback_address(organisation) if served.current.has_copy else organisation.chaincode
             processes.append(ContractProcess(name, owner, served.current, address, f"{owner}.chaincode"))
         if served.upgrade is not None and owner not in elsewhere:

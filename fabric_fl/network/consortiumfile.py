@@ -49,11 +49,7 @@ def load_consortium(path: Path) -> Consortium:
 
 
 def read_consortium(text: str) -> Consortium:
-    """Parse and check the text of a consortium.yaml.
-
-    Raises:
-        ConsortiumError: The text is invalid. The message names line and field.
-    """
+    """Parse the text of a consortium.yaml. If it is invalid, raise `ConsortiumError`, which names line and field."""
     return _parse_consortium(loads(text, "consortium.yaml", ConsortiumError))
 
 

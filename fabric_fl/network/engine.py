@@ -52,7 +52,7 @@ class Engine(Protocol):
     ) -> None:
         """Start the network's processes in the order that this ledger engine needs, reporting progress to `notify`.
 
-        `upgrade` is that of `lifecycle.up`.
+        `upgrade` says whether to approve the installed contract on Fabric; None does so only for a later release.
         """
 
 

@@ -1,7 +1,8 @@
 """A guest's part of a network: its identities and its profile. It runs no process, and needs none of Fabric's programs.
 
 A guest is a member that uses the peers of another member, its operator. Its CA is a key in a file instead of a server,
-and issues the same certificates as a Fabric CA.
+and issues the same certificates as a Fabric CA. A guest has no peer to trust, so it keeps ("pins") the channel's
+configuration block from its invitation, and takes the members' root certificates from that.
 """
 
 from __future__ import annotations

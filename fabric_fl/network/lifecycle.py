@@ -155,6 +155,7 @@ def up(
         write_participant_files(place, plan, tell)
         supervisor.prepare(programs, tell)
         chosen.bring_up(plan, place, programs, supervisor, tell, upgrade=upgrade)
+        # An explicit upgrade waits only for members whose committed contract runs on this machine.
         without = _without_local_contract(plan, supervisor) if upgrade and plan.here else []
         readiness.wait_until_ready(place, plan, timeout_s, supervisor.startup_error, tell, without=without)
         if not without:
@@ -198,7 +199,7 @@ def _finish_on_fabric(
 
 
 def _up_as_guest(place: Home, requested: Plan, tell: Callable[[str], None]) -> RunningNetwork:
-    """Write a guest's profile, check that its operator serves it, and publish its store's address."""
+    """Set up a guest, a member that runs no node: write its profile, test its operator's peer, publish its store."""
     from fabric_fl.network.guest import write_profile
     from fabric_fl.network.store.publishing import publish_addresses
 

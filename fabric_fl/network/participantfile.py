@@ -45,6 +45,7 @@ def write_participant_files(home: Home, plan: Plan, notify: Callable[[str], None
         store = _own_store(member.blobs)
         if store == _FOLDER:  # A server for the blobs cannot start without the folder.
             (path.parent / _FOLDER).mkdir(exist_ok=True)
+        # With `keep="horizon"`, blobs are deleted once they are older than the rounds that their task must keep.
         write_participant_file(
             *(path.parent, member.msp_id, consortium.channel, consortium.chaincode),
             {other.msp_id: _place_of(other.name, other.blobs) for other in others},
@@ -54,12 +55,12 @@ def write_participant_files(home: Home, plan: Plan, notify: Callable[[str], None
 
 
 def _own_store(url: str | None) -> str:
-    """Return where an organisation writes the blobs that the others read at `url`: there, or into a served folder."""
+    """Return where a member writes the blobs that others read at `url`: a bucket, a guest's URL, or its folder."""
     return url if url and (driver_of(url) or GUEST_URL.fullmatch(url)) else _FOLDER
 
 
 def _own_guests(home: Home, plan: Plan, member: Organisation | Guest) -> dict[str, str]:
-    """Return the local addresses of the guests' shares of a member's own store, by the guests' MSP IDs."""
+    """Return, by MSP ID, the local URLs of the guests (members without servers) that upload to this member's store."""
     if not plan.consortium.guests:
         return {}
     from fabric_fl.network.store.served import hosted_guests, served_stores  # It loads much that only Fabric needs.

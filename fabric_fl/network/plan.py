@@ -34,7 +34,7 @@ class Plan:
         chaincodes: Chaincode processes that the network connects to but does not run.
         here: Names of the organisations that run on this machine; empty means all.
         runtime: native or docker.
-        listen: For published ports, the address on which the server listens instead.
+        listen: For a port in consortium.yaml, the address on which its server listens instead, as behind NAT.
         former: Earlier addresses, oldest first, each with its field in consortium.yaml, such as "org1.blobs".
     """
 
@@ -58,7 +58,7 @@ class Plan:
 
     @property
     def guests(self) -> tuple[Guest, ...]:
-        """The guests whose jobs run on this machine."""
+        """The guests, members that use another member's peers, whose jobs run on this machine."""
         return tuple(guest for guest in self.consortium.guests if guest.name in self.here)
 
     @property
@@ -146,6 +146,7 @@ def _can_become(known: Plan, requested: Plan) -> bool:
     if (added and not can_add) or (removed and not known.here) or removed & set(known.here):
         return False
     orderers, can_move = requested.consortium.orderers, bool(known.here)
+    # Apply every allowed change to `known`, and drop new members from `requested`: the two must then be equal.
     grown = dataclasses.replace(
         known.consortium,
         fabric=requested.consortium.fabric,

@@ -93,7 +93,10 @@ def committed_definition(home: Home, plan: Plan) -> tuple[int, dict[str, bool]]:
 
 
 def _not_upgraded(home: Home, plan: Plan) -> list[Organisation]:
-    """Return the organisations that lack the contract's committed rules. Founders on other machines are awaited."""
+    """Return the organisations that have not approved the committed chaincode definition, and so cannot endorse.
+
+    For the first definition, those on other machines are not returned: they are still starting, and must be awaited.
+    """
     sequence, approvals = committed_definition(home, plan) if plan.here else (0, {})
     late = [each for each in plan.consortium.organisations if approvals.get(each.msp_id) is False]
     return [each for each in late if sequence > 1 or each in plan.organisations]

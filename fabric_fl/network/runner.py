@@ -39,12 +39,7 @@ class Runner(Protocol):
 
 
 def runner_of(home: Home, runtime: str | None = None) -> Runner:
-    """Return the process manager, Docker Compose or supervisord, of the network in `home`.
-
-    Args:
-        home: The network's directory.
-        runtime: native or docker; None for that of the last `up`.
-    """
+    """Return a network's process manager: Compose if `runtime` is "docker"; for None, that of the last `up`."""
     if home.compose_file.exists() if runtime is None else runtime == "docker":
         from fabric_fl.network.docker.compose import Compose
 

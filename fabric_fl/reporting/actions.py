@@ -167,6 +167,7 @@ def vote(kind: str, subject: str, request: str) -> tuple[str, tuple[Button, ...]
     """Return the shell command and the web interface's buttons with which a member votes on a consortium's motion."""
     motion = {"kind": kind, "subject": subject, "request_id": request}
     refuse = Button("Refuse", "vote", {**motion, "against": "yes"})
+    # Admitting or dismissing also changes the channel's configuration, so these motions have separate commands.
     if kind in ON_THE_CHANNEL:
         if kind == ADMIT:
             asks = Button("Review the request", "admit", {}, f"/members/asks/{request}")
@@ -235,6 +236,7 @@ def holds_out(task: Mapping[str, Any]) -> bool:
     """Return whether organisations must set aside held-out records for a task, to evaluate its models.
 
     A statistical analysis needs none, and neither does the preliminary task that counts the records for an analysis.
+    Such a preliminary task is recognised by its rounded counts.
     """
     kind = task["model"]["kind"]
     return (

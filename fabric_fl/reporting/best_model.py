@@ -65,7 +65,7 @@ def diverges(board: ScoreBoard) -> bool:
         return False
     *before, newest = losses.values()
     if is_capped(newest):
-        return newest > 0
+        return newest > 0  # A loss at the negative cap does not count as divergence.
     return bool(before) and newest > loss_limit(min(before) or 1e-6, _DIVERGENCE_FACTOR)
 
 

@@ -96,6 +96,7 @@ def statement(ledger: FLLedger, budget: Budget, first: Mapping[str, int]) -> tup
         for charge in ledger.records(Charge, {"participant": budget.participant})
         if (task := ledger.task(charge.task)).purpose == budget.purpose
     ]
+    # Replay the charges on an unspent copy of the budget. `spent` has one Rényi divergence for each order.
     paid, lines = replace(budget, spent=(0,) * len(budget.spent)), []
     for task, models in sorted(charges, key=lambda each: first.get(each[0].id, 0)):
         paid = paid.after(task.cost, models)

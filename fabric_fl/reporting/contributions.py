@@ -1,6 +1,7 @@
 """Compute each organisation's relative contribution to a task and its payment, from the scored rounds on the ledger.
 
-This is the one source of these numbers for commands, pages and the SDK.
+Validators score each update on their held-out records, and a round's `Settlement` records its scores and payments.
+Under a cumulative scoring rule, it also has each organisation's rating over all rounds so far (its `grade`).
 """
 
 from __future__ import annotations

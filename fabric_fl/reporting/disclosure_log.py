@@ -29,7 +29,10 @@ CALLS: Mapping[type[Record], tuple[str, ...]] = {
     Participant: ("participants:Register", "participants:Update"),
     Budget: ("privacy:Declare",),
 }
-"""For each record type that discloses something, the contract calls that write it."""
+"""For each record type that discloses something, the contract calls that write it.
+
+A `Reveal` publishes an update, an `Exchange` an encrypted message, and an `Opening` a validator's scores and metrics.
+"""
 DISCLOSING_CALLS = (*chain.from_iterable(CALLS.values()), "attestations:Submit")
 """Calls that carry something about an organisation or its data; `disclosures` lists what they have written."""
 OTHER_CALLS = (
@@ -159,10 +162,7 @@ def _group_by_task(records: Iterable[Reveal | Exchange | Opening | Validation]) 
 
 
 def _computed(task: Task, number: int) -> str:
-    """Return a phrase for `number` submissions to a task, such as "2 sets of sums", for the log of disclosed data.
-
-    Depending on the task, they are called tables of counts, sets of sums, or updates of the model.
-    """
+    """Return a phrase such as "2 sets of sums" for `number` submissions to a task: counts, sums or model updates."""
     if kind_of(task.model.kind).is_counting:
         return _count_phrase(number, "table", "of counts")
     if kind_of(task.model.kind).results:
@@ -176,10 +176,7 @@ def _count_phrase(number: int, one: str, what: str) -> str:
 
 
 def _with_count_phrase(records: Sequence[Record], one: str, what: str) -> tuple[str, Sequence[Record]]:
-    """Return `(phrase, records)`, where the phrase counts the ledger records, as in "2 declarations of data".
-
-    `one` is the singular noun ("declaration"), and `what` the words that follow it ("of data").
-    """
+    """Return `(phrase, records)`, where `_count_phrase` counts the records, as in "2 declarations of data"."""
     return _count_phrase(len(records), one, what), records
 
 

@@ -76,10 +76,7 @@ class RoundMetrics:
         return MEDIAN if self.examples is None else MEAN
 
     def range(self, name: str) -> tuple[float, float]:
-        """Return the lowest and the highest value of the metric `name` among the validators.
-
-        If no individual values are known, both are the median.
-        """
+        """Return the lowest and highest value of a metric among the validators; the median twice if none is known."""
         values = [value for value, _ in self._values_and_counts(name)] or [self.median[name]]
         return min(values), max(values)
 

@@ -1,4 +1,7 @@
-"""Write the privacy notices of a linked analysis, whose parties hold different columns about the same people."""
+"""Write the privacy notices of a linked analysis, whose parties hold different columns about the same people.
+
+Four organisations compute the result on encrypted values: no single one can read them, but any two together can.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +39,7 @@ def _linked_schema(task: Task) -> tuple[Schema, LinkedLayout]:
 
 
 def _collusion_warning(schema: Schema, crossing: LinkedLayout) -> str:
+    # Only numeric columns that are not cut into levels (`cuts`) let their owner invent revealing values.
     numbers = [
         column.name for column in schema.columns if isinstance(column, Number) and column.name not in crossing.cuts
     ]

@@ -54,9 +54,6 @@ class Outcome:
 def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]]) -> Outcome | None:
     """Return a summary of how well a task's models predict; None if validators have not measured any metric yet.
 
-    The summary has the most relevant metric, such as accuracy, the best round, the metric's value for a baseline that
-    always predicts the same, and a sentence for users.
-
     Args:
         loss: The name of the model's loss function.
         data: The task's schema as text; None if it has none.
@@ -116,10 +113,11 @@ def baseline_metrics(loss: str, terms: DataSpec | None) -> dict[str, float]:
     if terms is None or terms.counts is None or terms.policy is not None:
         return metrics
     target = terms.schema.column(terms.schema.target)
-    counts = terms.counts[target.name][1:]
+    counts = terms.counts[target.name][1:]  # The first count is of missing values.
     total = sum(counts)
     if not total:
         return metrics
+    # A numeric target is standardised, so always predicting its mean has a squared error of 1.
     if isinstance(target, Number):
         return (
             {"loss": 1.0, "rmse": 1.0, "mae": _mean_absolute_deviation(counts, terms)}
@@ -202,6 +200,7 @@ def _accuracy_sentence(value: float, guess: float | None, terms: DataSpec | None
         return f"{own}."
     always = f"always answering “{usual}”"
     comparison = f"{own}; {always} is right for {100 * guess:.{digits}f}."
+    # A difference within two standard errors of the accuracy may be chance.
     if examples and abs(value - guess) <= 2 * math.sqrt(max(value * (1 - value), 0.01) / examples):
         return f"{comparison} {examples} records are too few to detect a difference."
     return comparison

@@ -104,6 +104,7 @@ def next_steps(
         quiet_s: Function that returns the seconds since a task last made progress, or None if that is unknown. An
             organisation counts as overdue only once this exceeds the task's timeout, `patience_s`.
     """
+    # The tolerant client skips fields of a newer contract. `as_job` rejects them, as `participant run` would.
     as_job, ledger = ledger, ledger.tolerant()
     participants = {participant.msp_id: participant for participant in ledger.participants()}
     left = who_left(ledger)
@@ -308,10 +309,7 @@ def _rejected_update_steps(ledger: FLLedger, status: TaskStatus) -> Iterator[Ste
 
 
 def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
-    """Yield an optional to-do step that advises a task's creator to cancel it, if its loss no longer improves.
-
-    The step says how many models are still to be trained, and how many tokens they may cost.
-    """
+    """Yield an optional to-do step that advises a task's creator to cancel it, if its loss no longer improves."""
     task, head = status.task, status.head
     losses: list[float] = []
     for number in range(head.round, 0, -1):

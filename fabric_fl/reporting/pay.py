@@ -1,4 +1,8 @@
-"""Recompute an organisation's payment in each round from the scores on the ledger, with all intermediate values."""
+"""Recompute an organisation's payment in each round from the scores on the ledger, with all intermediate values.
+
+A *unit* is what gets one score: a trainer's update, or the sum of a secure aggregation group. An `Opening` holds the
+scores that one validator has revealed.
+"""
 
 from __future__ import annotations
 
@@ -159,9 +163,8 @@ def _by_merit(
 ) -> RoundPay:
     """Return a copy of `pay` with the round's scores and contributions, computed by the scoring rule named `merit`.
 
-    That rule gives an update two scores: how much it lowered the loss, and how much its novel component did, which is
-    the part that neither earlier updates nor the model's weights explain. `own` names the trainer or secure aggregation
-    group whose payment is explained. The round is also added to the running totals in `cumulative`.
+    `own` names the trainer or secure aggregation group whose payment is explained. The round is also added to the
+    running totals in `cumulative`.
     """
     assessed = merit_rule.assess(units, openings, cumulative.of(Merit, tuple(units)))
     cumulative.update(assessed.merits)
@@ -196,6 +199,7 @@ def _by_standing(
     pay = replace(pay, average=assessed.gain // max(1, len(units)), grades=grades)
     if own is None:
         return pay
+    # Assessing from empty totals gives this round's disagreement (`doubt`) without that of earlier rounds.
     as_first = assess(units, marks, {unit: Standing.empty(pay.settlement.task, unit) for unit in units})
     doubt = as_first.standings[own].doubt
     return replace(pay, mark=assessed.scores[own], apart=doubt, before=before[own], standing=assessed.standings[own])

@@ -1,4 +1,9 @@
-"""Explain step by step how an organisation's payment for a task was calculated, so that a reader can check it."""
+"""Explain step by step how an organisation's payment for a task was calculated, so that a reader can check it.
+
+A round's tokens pay validators for checking, and trainers by the scores that other validators gave their updates.
+*Doubt* is the validators' accumulated disagreement. It adds *neutral points* to both sides of the ratio between an
+organisation's scores and a typical member's, which pulls an uncertain ratio towards 1.
+"""
 
 from __future__ import annotations
 
@@ -47,10 +52,7 @@ def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str
 
 
 def masked(task: Task) -> Iterator[str]:
-    """Yield sentences that tell users how secure aggregation affects the scoring and payment of a task's updates.
-
-    Yield nothing if the task does not use secure aggregation.
-    """
+    """Yield sentences on how secure aggregation affects the scoring and payment of updates; none if it is not used."""
     if task.masking is None:
         return
     groups = scored_groups(task)

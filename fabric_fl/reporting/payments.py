@@ -59,10 +59,7 @@ def split_round(task: Task, settlement: Settlement, included: tuple[str, ...]) -
 
 
 def is_checking_uneven(payments: Mapping[str, Payment]) -> bool:
-    """Return whether organisations were paid different amounts for validating.
-
-    If so, a table of payments must show the amounts for training and for validating separately.
-    """
+    """Return whether organisations were paid different amounts for validating, which tables then show separately."""
     return len({payment.checking for payment in payments.values()}) > 1
 
 

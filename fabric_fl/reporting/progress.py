@@ -1,7 +1,4 @@
-"""Read and watch the progress of a task's rounds, and pass their metrics to TensorFlow Federated release managers.
-
-One such release manager writes to TensorBoard.
-"""
+"""Read and watch the progress of a task's rounds, and pass their metrics to TensorFlow Federated release managers."""
 
 from __future__ import annotations
 
@@ -24,6 +21,8 @@ class RoundProgress:
     """A snapshot of a training round's progress on the ledger, for display.
 
     Attributes:
+        j: Number of the model that the round produces.
+        q: The quorum: how many validators must attest the same result.
         model: Digest of the model that the round committed; "" before that.
         attested: The validators that have attested a result in the round's current attempt.
         agreeing: The largest number of validators that attest the same result.

@@ -82,5 +82,5 @@ def _revoked_in_lineage(ledger: FLLedger, task: str, j: int | None, seen: set[st
         yield RevokedData(participant, purpose, number, task, min(models), max(models))
     initial = ledger.task(task).model.initial
     for origin in ledger.records(Model, {"digest": initial}):
-        if origin.j and origin.task not in seen:
+        if origin.j and origin.task not in seen:  # Model 0 is an initial model, not a trained one.
             yield from _revoked_in_lineage(ledger, origin.task, origin.j, seen)

@@ -17,7 +17,8 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     """Return a task's specification in words.
 
     Args:
-        task: The ledger's record of the task.
+        task: The ledger's record of the task. `crossing` marks a linked analysis, in which four organisations compute
+            on different columns about the same people. `series` names an analysis that this one repeats.
         readers: Whether to say who reads updates.
     """
     k, trainers, validators = task["k"], len(task["trainers"]), len(task["validators"])
@@ -102,7 +103,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
             if task.get("crossing")
             else "All tables have the agreed columns."
         )
-    if task.get("worth"):
+    if task.get("worth"):  # Its value "none" turns off the comparison with locally trained models.
         lines.append("The benefit for all organisations together is not computed.")
     if task["budget"]:
         lines.append(f"It pays {thousands(task['budget'])} tokens in all.")

@@ -1,7 +1,4 @@
-"""Write the sentences that tell users who can read what in a task, before they decide to share their data.
-
-Every place where users decide about their data shares these sentences.
-"""
+"""Write the sentences that tell users who can read what in a task, before they decide to share their data."""
 
 from __future__ import annotations
 
@@ -42,11 +39,7 @@ def who_learns(task: Task, member: str | None, known: MaskedTasks | None = None)
 
 
 def _visibility_clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Iterator[tuple[str, str]]:
-    """Yield (level, phrase) pairs, in which each phrase tells users who can read something that is sent in a task.
-
-    The level says who is needed to read it: `SINGLE` for one member, `TWO` for two colluding members, or `SEVERAL` if
-    the sums of several tasks must be compared.
-    """
+    """Yield the (level, phrase) pairs that `who_learns` returns."""
     counts = kind_of(task.model.kind).is_counting
     if task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):
         single, two = (privacy(task), "") if member is None else reader_clauses(task, member)

@@ -1,7 +1,4 @@
-"""Explain what happens to data and trained models when an organisation withdraws, or revokes the use of its data.
-
-This covers declining, withdrawing, leaving, and revoking a data declaration.
-"""
+"""Explain what happens to data and trained models when an organisation withdraws, or revokes the use of its data."""
 
 from __future__ import annotations
 

@@ -138,9 +138,8 @@ def gains(
 class Movements:
     """Estimate how much each of a round's clipped updates, and its novel part, reduces the held-out loss.
 
-    The novel part is what remains after projecting out earlier updates. The clipped updates d_i and their novel parts
-    new_i are stored as coefficients of a linear combination: one for each update, and a last one for the model's
-    weights.
+    To save memory, the clipped updates d_i and their novel parts new_i ("movements") are stored as the coefficients of
+    a linear combination: one for each update, and a last one for the model's weights.
 
     Args:
         updates: This round's updates, then those of the last committed round and of aborted rounds. Each is the initial
@@ -184,7 +183,7 @@ class Movements:
     def scores(self, loss: Loss, gradient: Gradient | None = None) -> Measured | None:
         """Return two lists: the reduction of the held-out loss by each update, and by each update's novel part.
 
-        The novel part is orthogonal to earlier rounds' updates. The result is None if any value is not finite.
+        The result is None if any value is not finite.
 
         Args:
             loss: The loss of a model on the held-out records.
@@ -205,17 +204,13 @@ class Movements:
             )
 
     def halfway(self) -> ModelBlob:
-        """Return the model halfway between the round's starting weights and those after the mean clipped update.
-
-        Scoring measures the gradient of the held-out loss at this point.
-        """
+        """Return the model halfway between the round's starting weights and those after the mean clipped update."""
         return self._moved_model(self._middle)
 
     def scores_by_slope(self, gradient: Array) -> Measured | None:
         """Return two lists: the estimated reduction of the held-out loss by each update, and by its novel part.
 
-        The novel part is orthogonal to earlier rounds' updates. The estimate is first-order, from `gradient`, the
-        loss's flattened gradient at the model `halfway()`. The result is None if any value is not finite.
+        `gradient` is the loss's flattened gradient at the model `halfway()`. The result is None unless all are finite.
         """
         slopes = self._inner_products_with(gradient)
         return finite_scores(-(self._whole @ slopes), -(self._new @ slopes))

@@ -1,11 +1,7 @@
 """Leave-one-out scores: how much worse the model would be without an update.
 
-score(i) = loss(all without i) - loss(all), on the validator's holdout, in integer millionths. The model without the
-only update is the base model. Integers are taken first and subtracted then, so that a score is exact in what was
-measured.
-
-References:
-    Cook 1977, Detection of Influential Observation in Linear Regression (leaving one out).
+score(i) = loss(all without i) - loss(all), on the validator's holdout, in integer millionths. If a round has only one
+update, the model without it is the round's starting model. Each loss is rounded to millionths before the subtraction.
 """
 
 from __future__ import annotations

@@ -49,10 +49,6 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
 
 
 def _step(examples: int) -> int:
-    """Return the rounding step, in millionths, for metrics such as accuracy, given the number of held-out examples.
-
-    It is the smallest of `_STEPS` that is at least 1/(2√n) for n examples, the largest standard error that a
-    proportion can have. This limits what published metrics reveal about single records.
-    """
+    """Return the rounding step for proportions, in millionths: the smallest of `_STEPS` from 1/(2√examples) up."""
     least = _ONE / (2 * math.sqrt(examples))
     return min(step for step in _STEPS if step >= least)

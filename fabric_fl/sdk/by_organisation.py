@@ -48,7 +48,8 @@ def options_by_organisation(
 def mark_shared_model(model: Any, own: Mapping[str, dict[str, Any]], name_of: Callable[[str], str]) -> None:
     """Mark each organisation's copy of `model`, if that is one object for all, as equal to the others' copies.
 
-    Their constant arrays then fit together, even if the creator's differ.
+    In a task trained with the user's own code, some arrays, such as frozen weights, are never sent, and must be equal
+    in all organisations. The mark tells each trainer that they are, even if they differ from the task creator's.
     """
     from fabric_fl.learning.own_code.models import SharedModel, is_builder
 

@@ -25,12 +25,16 @@ from hlf.profile import ConnectionProfile
 def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStack) -> dict[str, Any]:
     """Connect to an organisation's peer and blob stores, and return the keyword arguments for `Participant`.
 
-    The gateway connection is added to `resources`, which closes it.
+    The gateway connection is added to `resources`, which closes it. `follow` gives a ledger client that reads from a
+    local copy, `keep` says how long blobs are retained, `rules` are the organisation's conditions for analyses, and
+    `spent` is its file of spent privacy budgets.
     """
     settings = profile.participant
     gateway = resources.enter_context(connect_gateway(profile))
     query = partial(query_peer, profile.peer, profile.identity, settings.channel, "qscc")
-    pinned = profile.folder / PINNED_BLOCK  # Only a guest, which uses its operator's peer, has this file.
+    # An organisation without a peer does not trust the one that it asks. It derives the channel's root certificates
+    # from the configuration block that it saved when it joined.
+    pinned = profile.folder / PINNED_BLOCK
     roots = PinnedRoots(pinned.read_bytes(), query) if pinned.exists() else ChannelRoots(profile, settings.channel)
     network, caller = gateway.network(settings.channel), Caller.from_creator(profile.identity.serialize())
 

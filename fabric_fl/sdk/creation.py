@@ -163,9 +163,10 @@ class Creator:
 
 
 def _with_checksums_of(existing: Task, draft: TaskDraft) -> TaskDraft:
-    """Return the draft with the architecture of an existing task of own code, if they differ only in checksums.
+    """Return the draft with the existing task's architecture if the two differ only in checksums; else unchanged.
 
-    A script that runs again may draw other random arrays, and a task of an earlier version has no checksums.
+    If users train with their own code, the architecture has checksums of constant arrays, such as frozen weights. A
+    script that runs again may draw these anew, and older tasks have no checksums. Neither makes it a different task.
     """
     from fabric_fl.learning.own_code.architecture import Architecture
 

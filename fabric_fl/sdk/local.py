@@ -63,7 +63,7 @@ if not (has_input(0) and os.read(0, 1)):
 """
 """A watchdog program that stops the network if this process ends without closing it, as when it is killed.
 
-It cannot rely on its standard input closing, because forked workers keep that open.
+A normal close writes to its standard input. It also watches its parent's ID, as forked workers keep the input open.
 """
 
 
@@ -92,7 +92,7 @@ def local_network(
         notify = _Notices()
         members = [resources.enter_context(Participant.connect(profile, on_wait=notify)) for profile in profiles]
         _register_organisations(members, names)
-        for me in members[: len(members) // 2 + 1] if tokens else ():
+        for me in members[: len(members) // 2 + 1] if tokens else ():  # Issuing takes a majority of the votes.
             me.ledger.issue(f"local-{tokens}", members[0].msp_id, tokens)
         return LocalNetwork(dict(zip(names, members, strict=True)), resources.pop_all(), notify)
 
@@ -124,7 +124,8 @@ class LocalNetwork(Mapping[str, Participant]):
         """Let all organisations of a task take part until it has ended.
 
         If one of them fails, all stop, and its error is raised. Calling this again continues the task. If the task has
-        a `seed` and no `privacy`, `public_seed` is true by default, so that the digests can be reproduced.
+        a `seed` and no `privacy`, `public_seed` is true by default: seeds for training then follow from the ledger
+        and not from an organisation's secret, so that the digests can be reproduced.
 
         Args:
             task: ID of the task.

@@ -116,10 +116,7 @@ class Scores(PrintableTable, Mapping[str, Score]):
         ]
 
     def _notes(self) -> Sequence[str]:
-        """Return the sentences to print below the table of scores.
-
-        They say why there are no scores, if there are none, and warn of missing, zero, copied or harmful updates.
-        """
+        """Return the sentences to print below the table of scores: `note`, and then `findings`."""
         return [*super()._notes(), *self.findings]
 
 
@@ -230,6 +227,7 @@ class Result:
     def __getstate__(self) -> dict[str, Any]:
         # `_build` refers to the trainer, and so to the organisation's data, which must not get into the file.
         task, build = self.committed.task, partial(_from_task, self.committed)
+        # A Keras model without personalised layers can be rebuilt from the task. Any other is pickled as an object.
         if task.own or task.model.kind != KERAS:
             with suppress(FabricFLError):  # An auditor may not have the model's code.
                 build = partial(_given, self.model)
@@ -267,10 +265,7 @@ def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _read_scores(ledger: FLLedger, task: Task, board: ScoreBoard, openings: Sequence[Opening]) -> Scores:
-    """Return the table of each organisation's contribution and payment in a task, computed from the ledger's records.
-
-    The table also carries warnings, such as about organisations whose updates were missing, zero, copied or harmful.
-    """
+    """Return each organisation's contribution and payment in a task, with warnings about missing or useless updates."""
     rounds, lost = board.rounds, left_out(board.participants)
     settled = [scored.settlement for scored in rounds if scored.settlement is not None]
     contributed, findings = contributions(task, settled), score_findings(task, settled, openings)

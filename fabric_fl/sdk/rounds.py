@@ -61,8 +61,8 @@ class RoundCaller:
         load: Callable[[int], Any],
     ) -> None:
         self._task, self._on_round, self._row, self._load = task, require_function(on_round), row, load
-        self._called: int | None = None  # the last model; None in a process that only helps to train
-        self._oldest = 0  # the first model within the task's horizon
+        self._called: int | None = None  # the last model reported; None until `report_settled` has seen the task
+        self._oldest = 0  # the oldest model that blob stores must still keep
 
     def report_settled(self, status: TaskStatus) -> None:
         """Call the user's `on_round` for each new model whose round's payments and metrics are final on the ledger."""
@@ -92,7 +92,7 @@ class RoundCaller:
         try:
             return self._load(number)
         except BlobUnavailableError as error:
-            if error.away or number >= self._oldest:
+            if error.away or number >= self._oldest:  # `away`: a store did not answer, and may still have it.
                 raise
             self._called = max(self._called or 0, self._oldest - 1)
             raise BlobMissingError(
@@ -154,11 +154,7 @@ def _call_on_round(on_round: OnRound, round_: CommittedRound) -> None:
 
 
 def require_function(on_round: Any) -> OnRound:
-    """Return `on_round` after checking that it is callable.
-
-    Raises:
-        OptionError: `on_round` is not callable.
-    """
+    """Return `on_round` unchanged; raise `OptionError` if it is not callable."""
     if not callable(on_round):
         raise OptionError(
             f"`on_round` is a {type(on_round).__name__}, not a function",

@@ -53,7 +53,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
         )
     newest = ledger.latest_model(name)
     require_not_ended(ledger, task)
-    if not newest.j:
+    if not newest.j:  # Model 0 is the initial one, so no counts are committed yet.
         return None
     totals = totals_of(CommittedModels(ledger, reader, task).read(newest.j), len(newest.included), schema)
     return draft.with_terms(replace(terms, counts=totals, counted=name))
@@ -66,7 +66,7 @@ def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:
     each such column a typical range (`usual`) to standardise by. A schema without numeric columns needs no scaling. Its
     histograms are still computed, as a summary of the data, unless the task uses differential privacy.
     """
-    if not kind_of(draft.spec["model"]["kind"]).metrics:
+    if not kind_of(draft.spec["model"]["kind"]).metrics:  # Kinds without training metrics, such as analyses, need them.
         return False
     numbers = any(isinstance(column, Number) for column in schema.columns)
     return not schema.unscaled and (numbers or "privacy" in draft.spec)

@@ -140,7 +140,7 @@ class CountsTrainer:
             table.require_fitting(task.data or "")
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Return the histograms of the organisation's columns, encoded as a model update."""
+        """Return the organisation's histograms, negated: aggregation subtracts the mean update from the zero model."""
         (name,) = model.tensors.names
         return TrainResult(Tensors({name: -np.array(self._load_or_compute_counts(task), np.float64)}), 1)
 

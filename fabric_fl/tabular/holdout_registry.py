@@ -22,8 +22,6 @@ logger = logging.getLogger(__name__)
 class FirstSchemas:
     """The saved schemas with which an organisation first split its tables into training and held-out records.
 
-    Later tasks split a table by the same schema, so that they hold out the same records.
-
     Args:
         private: The organisation's private folder, in which the schemas are saved.
     """
@@ -40,11 +38,7 @@ class FirstSchemas:
                 logger.warning("%s: %s", self._file, error.message)
 
     def add(self, schema: Schema) -> None:
-        """Save the schema with which a table was first divided into training and held-out records.
-
-        Held-out records are chosen by a hash of their values. Later tasks hash the columns of this saved schema, so
-        that they hold out the same records even if they use other columns.
-        """
+        """Save the schema with which a table was first split. If that fails, only a warning is logged."""
         texts = [*self._load_schema_texts(), DataSpec(schema).to_text()]
         try:
             self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)

@@ -19,10 +19,9 @@ _NAN = float("nan")
 def with_named_inputs(model: Any, terms: DataSpec, loss: str) -> Any:
     """Wrap a Keras model in layers, so that it takes one raw input per table column and returns unscaled predictions.
 
-    Numeric inputs are float32 in the schema's unit, NaN if missing. Categorical and yes-no inputs are strings; a string
-    that the schema does not know gives NaN, never a wrong prediction. Each input is named after its column, with "_"
-    for any character other than an ASCII letter or digit. The output is probabilities, or a number in the target's
-    unit.
+    Numeric inputs are float32 in the schema's unit, NaN if missing. Categorical and yes-no inputs are strings; an
+    unknown string gives NaN, unless the column has a catch-all level. Each input is named after its column, with "_"
+    for any character but an ASCII letter or digit. The output is probabilities, or a number in the target's unit.
     """
     keras = tensorflow().keras
     inputs, parts = {}, []
@@ -47,6 +46,7 @@ def with_named_inputs(model: Any, terms: DataSpec, loss: str) -> Any:
 
 
 def _apply_model(model: Any, inputs: Any) -> Any:
+    """Apply a model to inputs. A Sequential model is copied layer by layer, so that Keras 3 can load the result."""
     if type(model) is not tensorflow().keras.Sequential:
         return model(inputs)
     for layer in model.layers:
@@ -68,7 +68,11 @@ def _number_inputs(values: Any, column: Number, terms: DataSpec) -> list[Any]:
 
 
 def _word_inputs(values: Any, column: Column, terms: DataSpec) -> Any:
-    """Return a Keras tensor that encodes the raw strings of a yes-no or categorical column as model inputs."""
+    """Return a Keras tensor that encodes the raw strings of a yes-no or categorical column as model inputs.
+
+    A frozen embedding serves as the lookup table, with a row per accepted spelling. Row 0 is for all other strings: it
+    encodes the level that has the catch-all alias "*", or is NaN if the column has no such level.
+    """
     keras = tensorflow().keras
     assert isinstance(column, YesNo | Category)
     known = words_of(column)

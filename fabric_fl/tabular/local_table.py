@@ -47,7 +47,7 @@ class OwnTable:
         data: A file, a DataFrame, or a database cursor after its query.
         holdout: Another table, or the share of this one to hold out. A held-out record stays held out after a new
             export, and so do all records of one patient or machine if the schema names a `group`.
-        reading: Reading options that resolve ambiguities in the file.
+        reading: Reading options that resolve ambiguities in the file, such as which codes mean yes and no.
 
     Attributes:
         rules: The organisation's disclosure rules for analyses.
@@ -312,11 +312,12 @@ def _holdout_mask(table: Table, share: HoldoutFraction) -> Mask:
     """
     if table.groups is None:
         return _holdout_mask_by_values(table, share)
+    # `groups` holds a uniformly distributed hash of each record's patient or machine ID.
     chosen = table.groups < int(share.value * FINGERPRINT_LIMIT)
     has_no_id = table.groups == missing_in(table.groups)
     if has_no_id.any():
         chosen[has_no_id] = _holdout_mask_by_values(table.take(has_no_id), share)
-    if chosen.all() or not chosen.any():  # With few groups, chance may select all or none.
+    if chosen.all() or not chosen.any():  # With few groups, chance may select all or none. Then hold out one group.
         if has_no_id.all():
             return chosen
         lowest = table.groups == table.groups[~has_no_id].min()

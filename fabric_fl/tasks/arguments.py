@@ -1,4 +1,8 @@
-"""Build a task draft from the arguments of `create_task`, with the same checks as for a task file."""
+"""Build a task draft from the arguments of `create_task`, with the same checks as for a task file.
+
+A Keras or PyTorch model, its loss and its optimizers are translated into task fields. All fields are then written as
+JSON, and parsed like a task file. Finally, the model's library checks that the task would train as the original does.
+"""
 
 from __future__ import annotations
 
@@ -83,6 +87,7 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
             compare = partial(library.require_same_training, original.model, loss, optimizer, described)
     _convert_optimizers(fields)
     continues = isinstance(model, Mapping) and "from" in model
+    # `sealed` sends an update in one transaction. A masked task needs no such setting, and a continuation inherits it.
     if "masking" not in fields and (not continues or "masking" in turned_off):
         fields.setdefault("sending", "sealed")
     fields |= turned_off
@@ -170,10 +175,7 @@ def _convert_optimizers(fields: dict[str, Any]) -> None:
 
 
 def _merge_settings(fields: dict[str, Any], part: str, settings: Mapping[str, Any], source: str) -> None:
-    """Add an optimizer's `settings` to the dict `fields[part]`; raise an error if the two give conflicting values.
-
-    `source` names the argument from which the settings came, for the error message.
-    """
+    """Add the `settings` of the optimizer argument `source` to `fields[part]`; raise if their values conflict."""
     given = fields.get(part, {})
     if conflicts := [name for name in settings if name in given and given[name] != settings[name]]:
         raise _argument_error(f"{source} and {part} give different values for {conflicts[0]}; leave out one of them")

@@ -1,6 +1,7 @@
 """Draft a task that continues training from an earlier task's newest model, or that repeats its analysis.
 
-The new task may have other trainers.
+The new task may have other trainers. In a specification, `k` is the number of trainers per round, `q` the validators'
+quorum, and `sponsor` the creator, which the contract fills in. `head.j` is the number of models committed so far.
 """
 
 from __future__ import annotations
@@ -36,12 +37,13 @@ def next_task(
         name: The new task's ID.
         without: Organisations that no longer train or validate.
         including: Organisations that train from now on.
-        plain: Whether to turn off masking (secure aggregation) in the new task. 16 bits then become 8.
+        plain: Whether to turn off masking (secure aggregation). Updates of 16 bits per weight then get 8.
 
     Raises:
         FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be continued
             (FL-MODEL-KIND).
     """
+    # The hook `again` builds a new, unfitted analysis. A linked analysis (`crossing`) cannot be repeated this way.
     if (again := kind_of(task.model.kind).hooks.again) and task.adds_up and task.crossing is None:
         return _repeat_analysis(task, again, name, without, including)
     if not kind_of(task.model.kind).continues:
@@ -115,7 +117,7 @@ def _repeat_analysis(
         "k": len(trainers),
         "min_updates": len(trainers),
         "model": model,
-        "series": task.series or task.id,
+        "series": task.series or task.id,  # The ID of the first analysis, which all its repetitions share.
     }
     del spec["sponsor"]
     return TaskDraft(spec, blob)

@@ -9,13 +9,14 @@ from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
 from fl_chaincode.specification import SETTINGS, narrow_bits
 
+# These fields are inherited unless the new task sets them or turns them off. `worth` is the ledger's name of `benefit`.
 _ALWAYS = (
     *("rounds", "patience_s", "max_examples", "purpose", "privacy", "metrics", "worst", "worth", "seed", "own"),
     *("training", "server", "aggregation", "quantisation", "scoring", "stop", "masking"),
 )
 _CHOICES = {"server": "step", "aggregation": "rule", "scoring": "rule", "stop": "metric"}
 """For each nested field, the setting that selects an option. Its other settings depend on that option."""
-_OF_TRAINING = {"optimizer": ("learning_rate", *SETTINGS), "algorithm": ("mu",)}
+_OF_TRAINING = {"optimizer": ("learning_rate", *SETTINGS), "algorithm": ("mu",)}  # What depends on each choice.
 
 
 def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collection[str]) -> dict[str, Any]:
@@ -32,16 +33,19 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     record = earlier.to_json()
     changed = {*given, *turned_off}
     names = [*_ALWAYS]
-    if "privacy" in given and earlier.privacy is None:  # The usual bound on updates does not allow for noise.
+    if "privacy" in given and earlier.privacy is None:  # An inherited norm limit would leave no room for noise.
         names.remove("aggregation")
     if "masking" not in changed:
         names.append("sending")
+    # A horizon that covered all rounds gets its default again if the number of rounds is given anew.
     if "rounds" not in given or earlier.horizon_rounds != earlier.rounds:
         names.append("horizon_rounds")
+    # Validators and their quorum `q` are kept, unless they were the default draw and the trainers have changed.
     are_same = set(given["trainers"]) == set(earlier.trainers)
     usual = drawn_validators(earlier.id, list(earlier.trainers), earlier.trainers)
     if "validators" not in given and (are_same or set(earlier.validators) != set(usual)):
         names += ["validators", "q"]
+    # The number of trainers per round (`k`) and `min_updates` are kept only if nothing that limits them changes.
     if len(given["trainers"]) == len(earlier.trainers) and not changed & {"masking", "aggregation", "k"}:
         names += ["k", "min_updates"]
     fields = {name: record[name] for name in names if record.get(name) is not None and name not in turned_off}
@@ -60,8 +64,7 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
 def _inherit_nested_settings(name: str, earlier: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings `given` for a field such as `training`, completed with those of the earlier task.
 
-    Settings that belong to an option that has changed are not inherited. For example, the earlier learning rate is not
-    kept if the optimizer changes.
+    Settings that belong to a changed option are not inherited.
     """
 
     def is_changed(setting: str) -> bool:

@@ -112,6 +112,7 @@ def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader
     if old is None or old.data is None or "data" not in draft.spec:
         return count_data(ledger, store, reader, draft)
     before, now = DataSpec.from_text(old.data), DataSpec.from_text(draft.spec["data"])
+    # `count_data` finds a task's histograms by its ID, so the draft borrows the ID under which they were or are made.
     known = counted_task(before.counted) if before.counted is not None else old.id
     name = known if before.schema == now.schema else following_name(old.id, draft.spec["id"])
     ready = count_data(ledger, store, reader, replace(draft, spec=draft.spec | {"id": name}))

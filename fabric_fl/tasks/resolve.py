@@ -25,7 +25,7 @@ from fl_chaincode.records import Participant, Task
 from fl_chaincode.training.spec_parser import specification
 
 _SHARED = ("validators", "q", "patience_s", "horizon_rounds", "start")
-"""Fields that the task for the initial counts copies from its main task."""
+"""Fields whose defaults a main task takes from the earlier task that computed its initial counts (histograms)."""
 
 
 def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) -> TaskDraft:

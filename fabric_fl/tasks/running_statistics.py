@@ -1,4 +1,7 @@
-"""Find a model's running statistics, and name them in a new task's server step so that they get the plain mean."""
+"""Find a model's running statistics, such as BatchNorm's, and list them in a new task's server step (`server`).
+
+Validators give the listed tensors the plain mean. A step with momentum or another rate could make a variance negative.
+"""
 
 from __future__ import annotations
 

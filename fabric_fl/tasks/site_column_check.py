@@ -1,4 +1,7 @@
-"""Reject an analysis that uses a column whose values are the organisations' names: it would reveal their totals."""
+"""Reject an analysis that uses a column whose values are the organisations' names: it would reveal their totals.
+
+Masking hides each organisation's totals in the sum of all. But the totals for such a value come from one organisation.
+"""
 
 from __future__ import annotations
 
@@ -26,18 +29,20 @@ def require_no_site_column(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
 
     Args:
         ledger: The ledger, which has the organisations' names.
-        spec: The specification for tasks:Create.
+        spec: The new task's fields, as they would be sent to the contract.
 
     Raises:
         SiteColumnError: There is such a column. The message names the column and the organisations.
     """
     kind, data = spec["model"]["kind"], spec.get("data")
+    # Only an analysis of a table has `results` and `data`. A task that already exists is not checked again.
     if not kind_of(kind).results or data is None or ledger.find_task(str(spec["id"])) is not None:
         return
     try:
         schema, options = DataSpec.from_text(data).schema, json.loads(spec["model"]["architecture"])
     except (SchemaError, ValueError):  # Other checks report an invalid schema or architecture.
         return
+    # An analysis uses its `columns`, in which "a:b" is an interaction of two, and the column that it groups `by`.
     used = {part for name in options.get("columns") or () for part in (name, *name.split(":"))} | {options.get("by")}
     trainers = {
         folded(word): participant.name

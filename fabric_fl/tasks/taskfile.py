@@ -1,4 +1,8 @@
-"""Read and check a task file: a task's specification in YAML, which may refer to model and schema files."""
+"""Read and check a task file: a task's specification in YAML, which may refer to model and schema files.
+
+In this module, `terms` is the task's `DataSpec`: its table schema, and any histograms and analysis plan. `kind_of`
+gives the registry's entry for a kind of model, which can build the model from options and prescribe task settings.
+"""
 
 from __future__ import annotations
 
@@ -78,8 +82,8 @@ class TaskDraft:
         notes: Warnings about values that the author may have meant differently.
         request: The model that the file asks for; None if it names the model's files.
         defaults: Names of the fields of `spec` that the file omits.
-        uninherited: For a task that continues another, a function that builds the draft without that task's settings,
-            as earlier versions of fabric-fl did.
+        uninherited: For a task that continues another, a function that builds the draft without that task's settings.
+            Earlier releases inherited none, so this draft lets an unchanged file match a task that they created.
     """
 
     spec: dict[str, Any]
@@ -172,7 +176,8 @@ def read_task(
     except TaskFileError:
         if not names_earlier_model(fields.get("model")) or not exists(str(fields["id"].plain()), fetch):
             raise
-    draft = read(inherits=False)  # An earlier version may have created it, with fields that exclude inherited ones.
+    # The task exists, and its file conflicts with the inherited settings: an earlier release created it without them.
+    draft = read(inherits=False)
     return replace(draft, defaults=draft.defaults | {"sending"})
 
 
@@ -194,7 +199,11 @@ def _active_fields(fields: Mapping[str, Field], root: Field, *, has_model: bool)
 
 
 def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """Return the settings as the ledger writes them, and warnings. Those that it omits are added to `turned_off`."""
+    """Return the settings as the ledger writes them, and warnings.
+
+    The ledger expresses `sending: in two steps` and `benefit: true` (there `worth`) by omitting the field. These names
+    are appended to `turned_off`, so that they are not inherited from an earlier task.
+    """
     given = {
         name: field.plain()
         for name, field in fields.items()
@@ -299,12 +308,13 @@ def _complete_settings(
     *,
     is_built: bool,
 ) -> dict[str, Any]:
-    """Return the specification: the `given` settings, those that the model or its kind requires, and defaults."""
+    """Return the `given` settings, with defaults and the settings that the model (`follows`) or its kind requires."""
     fixed = {**kind_of(model["kind"]).fixed(trainers), **follows}
     for name, value in fixed.items():
-        # A draft has this scoring, and people turn drafts into analyses by adding a `model`.
+        # Drafted task files name the recommended scoring. It is overridden silently if a user adds an analysis to one.
         if name in fields and given[name] not in (value, RECOMMENDED_SCORING):
             raise fields[name].error(f"a model of the kind {model['kind']} needs {value} here; leave this field out")
+    # The default limit on an update's norm was measured only for the built-in networks, without noise or a policy.
     known = model["kind"] == "numpy-mlp" or (model["kind"] == "keras" and is_built)
     if not known or "privacy" in fields or (terms is not None and terms.policy is not None):
         given.setdefault("aggregation", dict(NO_RULE))

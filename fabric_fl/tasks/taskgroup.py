@@ -124,6 +124,7 @@ class Question:
         head = self._ledger.head(self.current.id)
         if self.task is not None:
             return head.status
+        # `head.j` is 1 or more once the counts are committed, after which the creator can still create the main task.
         return COUNTING if head.status == RUNNING or (head.j and not self.withdrawal) else CANCELLED
 
     @cached_property
@@ -160,8 +161,7 @@ def name_of(task: Task) -> str:
 def question_name(task: str, kind: str, data: str | None = None) -> str:
     """Return the ID of the main task to which a task belongs. That ID is also the name of their question.
 
-    A question consists of a main task and its auxiliary tasks, such as the initial record counts. `task` is the task's
-    ID, `kind` its kind of model, and `data` its data specification as JSON text.
+    `task` is the task's ID, `kind` its kind of model, and `data` its data specification as JSON text.
     """
     if kind == COUNTS:
         return counted_task(task)

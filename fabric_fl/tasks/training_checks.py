@@ -50,7 +50,7 @@ def _require_bits(bits: Any, kind: str, *, is_masked: bool) -> None:
 
 
 def can_narrow(kind: str) -> bool:
-    """Return whether updates of this kind of model may have fewer than 32 bits, because they are not exact totals."""
+    """Return whether updates may have fewer than 32 bits: not for kinds that send exact totals, such as analyses."""
     return not (kind_of(kind).adapter or kind_of(kind).results)
 
 
@@ -70,9 +70,7 @@ def require_own_layers(spec: Mapping[str, Any], initial: bytes) -> None:
 
 
 def require_measured(loss: str, metric: str) -> list[str]:
-    """Reject an early-stopping metric that validators do not measure for this loss; warn of an unknown one.
-
-    Return the warnings, which are empty for a known metric.
+    """Reject an early-stopping metric that validators do not measure for this loss; return warnings of an unknown one.
 
     Raises:
         ModelError: No validator would measure the metric.
@@ -82,6 +80,7 @@ def require_measured(loss: str, metric: str) -> list[str]:
         raise _model_option_error(
             f"no validator measures {metric}", f"Write {plain}: all metrics are of held-out records."
         )
+    # The built-in metrics are those of classification and regression. With the user's own loss, only "loss" is known.
     is_of_a_loss = any(is_known(other, metric) for other in ("binary_crossentropy", "mean_squared_error"))
     if is_of_a_loss and (metric != "loss" if loss == "own" else not is_known(loss, metric)):
         raise _model_option_error(

@@ -1,7 +1,4 @@
-"""The interfaces (`typing.Protocol`) through which the web server acts for its organisation, as in managing members.
-
-The `serve` command implements them.
-"""
+"""The interfaces through which the web server acts for its organisation. The `serve` command implements them."""
 
 from __future__ import annotations
 

@@ -74,10 +74,7 @@ def coded(text: str) -> Markup:
 
 
 def measured(metrics: Mapping[str, int]) -> dict[str, str]:
-    """Format a round's metrics, given in millionths, as text by metric name.
-
-    The more held-out records the metrics were measured on, the more decimals are shown.
-    """
+    """Format a round's metrics, given in millionths, by name; more held-out records give more decimals."""
     return {name: figure(value, decimals(examples_in(metrics))) for name, value in metric_values(metrics).items()}
 
 

@@ -58,6 +58,7 @@ def _prometheus_gauge(name: str, about: str, value: float) -> Metric:
 
 def _round_metrics(snapshot: Snapshot) -> Iterator[Metric]:
     """Yield Prometheus metrics for each task: committed models, rounds by status, and the duration of rounds."""
+    # The ledger copy is SQLite: `record` has the contract's state as JSON by key, and `call` a row per transaction.
     models = GaugeMetricFamily("fabric_fl_models", "Models that a task has committed.", labels=["task"])
     query = "SELECT json_extract(value, '$.task'), json_extract(value, '$.j') FROM record WHERE key >= ? AND key < ?"
     for task, count in snapshot.rows(query, *key_range(Head)):

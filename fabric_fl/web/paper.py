@@ -166,11 +166,7 @@ def _latest_report(ledger: FLLedger, task: Task, models: Callable[[Task], Commit
 
 
 class _AnalysisLookup:
-    """Reads from the ledger what a manuscript needs about an analysis, and about other analyses of the same data.
-
-    Args:
-        ledger: The client that queries the ledger.
-    """
+    """Reads from the ledger what a manuscript needs about an analysis, and about other analyses of the same data."""
 
     def __init__(self, ledger: FLLedger) -> None:
         self._ledger, self._validities = ledger, Validities(ledger)

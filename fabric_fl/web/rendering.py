@@ -98,11 +98,7 @@ def styles(*sheets: str) -> Markup:
 
 
 class AsyncLRUCache:
-    """An LRU cache of computed responses. Concurrent requests for one key share one computation.
-
-    Args:
-        size: Maximum number of entries.
-    """
+    """An LRU cache of up to `size` computed responses. Concurrent requests for one key share one computation."""
 
     def __init__(self, size: int = 128) -> None:
         self._size = size

@@ -121,7 +121,10 @@ class Results:
         return self._remembered(task.encode(), head.j, head.model) if head.j else None
 
     def _fetch_report(self, record: bytes, number: int, _digest: str) -> Report | None:
-        """Fetch one committed model of an analysis, and compute its results table; None without a connection."""
+        """Fetch one committed model of an analysis, and compute its results table; None without a connection.
+
+        `_digest` is only part of the cache key. The task is passed encoded, as `record`, so that it can be a key too.
+        """
         if self.organisation is None:
             return None
         task = Task.decode(record)
@@ -148,11 +151,7 @@ class Usage:
 
 
 def usage(ledger: FLLedger, task: Task) -> Usage | None:
-    """Return what a page shows about using a task's model: a command, a file name and an example input record.
-
-    The result also says whether other organisations have validated the model. It is None until training or the analysis
-    has committed its first model.
-    """
+    """Return what a page shows about using a task's model; None until the first model is committed."""
     if not ledger.head(task.id).j:
         return None
     record, model = task.to_json(), ledger.model(task.id, number_to_use(ledger, task.id))

@@ -147,11 +147,7 @@ class CallStream:
                 await self._limiter.pause()
 
     async def _next_batch(self, number: int, task: str | None, seen: Position | None) -> tuple[Position, bool, str]:
-        """Return the next contract calls after the ledger position `seen`, as server-sent events.
-
-        The result is the new position, whether more calls may follow, and the events' text. It is cached, so clients at
-        the same position share one read of the ledger.
-        """
+        """Return the result of `_read_call_events`, cached so that clients at the same position share one read."""
         news: tuple[Position, bool, str] = await self._read.get(
             (number, task, seen), lambda: _read_call_events(self._service, task, seen)
         )

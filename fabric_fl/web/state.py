@@ -99,7 +99,7 @@ class Service:
                 yield snapshot
         except sqlite3.OperationalError as error:
             if not self.following.problem:
-                self._follower.renew()
+                self._follower.renew()  # The copy's file may have been deleted, so restart the stream of blocks.
             raise CopyMissing(f"the copy of the ledger cannot be read: {error}") from error
 
     def has_ended(self, task: str) -> bool:

@@ -17,6 +17,7 @@ from fabric_fl.data.labels import as_words
 from fabric_fl.data.participant_flow import ROUNDING, Flow
 from fabric_fl.ledger.display_names import capitalised, listed
 
+# `typeset` allows no line break within a number or interval, before a per cent sign, or around = and <.
 _UNBROKEN = re.compile(r"[-\d][^a-z]*( to [^a-z]*)?")
 _SIGNS = re.compile(r"(?<=\d) (?=%)|(?<=\S) (?=[=<] ?\d)|(?<=[=<]) (?=\d)")
 _PERCENT = re.compile(r"(?<=\d)%")
@@ -113,6 +114,8 @@ def comparison_tables(analysis: Analysis, report: Report) -> Iterator[Table]:
 def results_table(report: Report, target: str, *, name: str) -> Table:
     """Return the main results table. For a regression, it has each estimate both crude and adjusted.
 
+    A crude estimate is adjusted for the organisation only, and an adjusted one for the other columns too.
+
     Args:
         report: The analysis's results.
         target: Name of the outcome column.
@@ -128,6 +131,7 @@ def results_table(report: Report, target: str, *, name: str) -> Table:
         if record["label"] in shown_labels:
             crude = _estimate_with_interval(record, "crude", "crude_low", "crude_high")
             value = "coefficient" if record["ratio"] is None else "ratio"
+            # If a predictor separates the outcomes, `answers` has their counts as text, in place of an estimate.
             adjusted = record["answers"] or _estimate_with_interval(record, value, "low", "high")
             ps = [p_value(record[of]) for of in ("crude_p", "p", "organisations_p")]
             cells = (crude, ps[0], adjusted, *ps[1:])

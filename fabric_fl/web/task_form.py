@@ -110,12 +110,14 @@ def draft_from_form(
         elif name in values:
             spec.pop(name, None)
     spec.pop("masking", None)
+    # A non-empty `groups` turns on secure aggregation. The number of groups is `parts`, or `groups` if `parts` is 1 or
+    # empty.
     if groups := values.get("groups", "").strip():
         parts = values.get("parts", "").strip()
         spec["masking"] = {"groups": _parse_whole_number(groups if parts in ("", "1") else parts)}
     elif not like:
-        spec["sending"] = "sealed"
-    if "bits" in like:
+        spec["sending"] = "sealed"  # An update then takes one transaction instead of two.
+    if "bits" in like:  # The compressed width of an update depends on whether it is masked.
         spec["bits"] = narrow_bits(is_masked="masking" in spec)
     if like:
         kind = like["model"]["kind"]
@@ -207,10 +209,7 @@ def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verd
 
 
 def to_zip(draft: TaskDraft) -> bytes:
-    """Return a ZIP archive with the files from which `fabric-fl task create` can create a drafted task.
-
-    These are task.yaml, the model's architecture, its initial weights and, if there is one, the data specification.
-    """
+    """Return a ZIP archive with the task file, model and data specification that `fabric-fl task create` needs."""
     folder = draft.spec["id"]
     model = draft.spec["model"]
     written = _without_none(draft.spec)

@@ -35,11 +35,7 @@ class OwnWork:
 
 
 def own_work(workspace: Workspace | None, jobs: JobStore | None) -> OwnWork:
-    """Return this organisation's local progress in the tasks that it is joining, as four sets of task names.
-
-    They are the tasks for which a job was started, those with a pending approval request, those with a job but an
-    approver's refusal, and those whose job has stopped and needs a person's attention.
-    """
+    """Return this organisation's local progress in the tasks that it is joining; empty without a workspace."""
     if workspace is None:
         return OwnWork()
     approvals = Approvals(workspace)
@@ -76,10 +72,7 @@ class View:
         return mirrored_ledger(self.snapshot, self.caller)
 
     def line(self, question: Question) -> QuestionLine:
-        """Return what pages show about a requested task: its name, wording, progress, dates, and whether it is valid.
-
-        A task's result is valid unless it was withdrawn or replaced by a correction.
-        """
+        """Return what pages show about a task: wording, progress, dates, and whether it was withdrawn or replaced."""
         return question_line(self.snapshot, self.ledger, question, self._validities.of(question))
 
     @cached_property

@@ -1,6 +1,7 @@
 """Submit an organisation's decisions to the ledger, such as voting, cancelling a task or declaring a data set.
 
-The commands and the web pages share these functions.
+The commands and the web pages share these functions. A motion is a proposal that needs a majority of the members'
+votes. A `Question` groups a task with its helper tasks, such as the one that counts the records first.
 """
 
 from __future__ import annotations
@@ -90,7 +91,7 @@ class ActionResult(Generic[R_co]):
     """The outcome of an action, for the person who requested it.
 
     Attributes:
-        message: The outcome in a sentence. If it is a `Sentence`, organisations can be shown by name.
+        message: The outcome in a sentence. `called` marks the MSP IDs in it, so that names can replace them.
         record: The resulting record on the ledger; None if the action has none.
         notices: Further notices, each a sentence and a command for the next step, or "" instead of a command.
     """

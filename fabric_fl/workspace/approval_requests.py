@@ -73,18 +73,12 @@ class RunInputs:
         """Raise if the data file or holdout file has changed since `stamps` was obtained from `self.stamps()`.
 
         After such a change, the data that were loaded might not be the data that were checked against the approval.
-
-        Raises:
-            ApprovalMissing: A file has changed.
         """
         if self.stamps() != stamps:
             raise ApprovalMissing(f"{self.data} changed while it was read", remedy="Run the same command again.")
 
     def export(self) -> TableSketch | None:
-        """Return a sample of the table's row hashes, by which an updated version of the table can be recognised.
-
-        Return None if the data are not a table file.
-        """
+        """Return a sample of row hashes that identifies newer versions of the table; None for any other data."""
         is_table = self.data is not None and self.data.is_file() and not self.is_log and _is_table(self.data)
         return TableSketch.of(self.data, self.reading) if self.data is not None and is_table else None
 
@@ -105,9 +99,7 @@ class Examination:
 
 
 def examine(task: Task, inputs: RunInputs) -> Examination:
-    """Dry-run a task on local data; return a preview of what would be sent and the digests for an approval.
-
-    Nothing is sent.
+    """Dry-run a task on local data, sending nothing; return a disclosure preview and the digests for an approval.
 
     Raises:
         FabricFLError: The table does not match the task's schema, or was replaced while it was read.
@@ -232,6 +224,7 @@ class ApprovalCheck:
                 self._part.require_unchanged(self._stamps)
                 self._held = held
             basis, export = self._held
+            # `is_about` compares the task, in older digest formats too, so `covers` gets the approved task digest.
             return decision.asked.is_about(task) and decision.covers(
                 replace(basis, plan=decision.asked.basis.plan), export
             )
@@ -276,10 +269,7 @@ def _is_table(data: Path) -> bool:
 
 
 def _joined_questions(ledger: FLLedger, me: str, question: str) -> list[str]:
-    """Return the titles of all tasks that the organisation `me` has joined, except the task named `question`.
-
-    A title is the research question in the task's plan, or else the task's name.
-    """
+    """Return the titles (`_question_title`) of the tasks that `me` has joined, except the one named `question`."""
     mine = {"participant": me}
     joined = {record.task for record in ledger.records(Join, mine)}
     joined |= {record.task for record in ledger.records(Masking, mine)}

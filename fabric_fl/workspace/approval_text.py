@@ -1,6 +1,8 @@
 """Write the statement that an approver reads before data are shared for a task, and hash what the approval covers.
 
-The same sentences appear in the browser, on paper and at the command line. They are stored word for word.
+The same sentences appear in the browser, on paper and at the command line, and are stored word for word. A task with
+`crossing` is a linked analysis: four organisations compute on encrypted columns about the same people. A kind of model
+with `is_counting` belongs to a preliminary task, which only collects histograms of the columns.
 """
 
 from __future__ import annotations
@@ -65,11 +67,7 @@ class ApprovalDigests:
         holdout: Path | float | None = None,
         reading: ReadingOptions | None = None,
     ) -> Self:
-        """Compute the three digests that tie an approval to what was approved.
-
-        They are of the task, of the table's parsing options together with the holdout (a file or a share of the
-        records), and of the data file.
-        """
+        """Compute the digests of a task, of its parsing options and holdout (a file or a share), and of its data."""
         kept = plain_digest(holdout) if isinstance(holdout, Path) else holdout
         match = {"reading": (reading or ReadingOptions()).to_json(), "holdout": kept}
         return cls(plan_digest(task), _sha256_of_json(match), "" if data is None else plain_digest(data))
@@ -307,7 +305,7 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
     elif kind_of(task.model.kind).results:
         yield f"In each round: {_totals_phrase(task)}."
     else:
-        numbers = thousands(task.model.size // 4)
+        numbers = thousands(task.model.size // 4)  # The size is in bytes, at four for each weight.
         yield f"In each round: an update of the model, about {numbers} numbers that are computed from your records."
     if _is_analysis(task):
         yield (
@@ -344,10 +342,7 @@ def _sentences_on_linked_data_sent(preview: DisclosurePreview | None) -> Iterato
 
 
 def _totals_phrase(task: Task) -> str:
-    """Return a phrase that tells an approver that an analysis sends only sums over records, with an example.
-
-    The example is about the outcome column, as in "totals over your records, such as the sum of weight".
-    """
+    """Return a phrase for what an analysis sends, as in "totals over your records, such as the sum of weight"."""
     schema = DataSpec.from_text(task.data or "").schema
     is_number = isinstance(schema.column(schema.target), Number)
     example = f"the sum of {schema.target}" if is_number else f"how many have each value of {schema.target}"
@@ -378,10 +373,7 @@ def _what_members_learn(task: Task, preview: DisclosurePreview | None) -> Iterat
 def _who_could_learn_what(
     task: Task, learnt: Sequence[tuple[str, str]], preview: DisclosurePreview | None
 ) -> Iterator[tuple[str, str]]:
-    """Yield (recipient, sentences) that tell an approver what others could learn from the organisation's data.
-
-    The recipients are a single member, colluding members, a person who knows a patient, and outsiders.
-    """
+    """Yield (recipient, sentences) on what members, a patient's acquaintance and outsiders could learn of the data."""
     yield OTHERS, " ".join(_capitalise_and_add_full_stop(clause) for who, clause in learnt if who == SINGLE)
     few = [] if preview is None else preview.small_groups
     small = ""

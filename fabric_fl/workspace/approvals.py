@@ -492,6 +492,9 @@ def is_approval_required(profile: Path) -> bool:
 def set_approval_required(profile: Path, *, required: bool) -> None:
     """Set in participant.json whether the organisation needs approvals. Its other fields are kept.
 
+    If required, `approval` becomes "needed", but the stricter "always", which also binds Python programs, is kept.
+    Otherwise the field is removed.
+
     Raises:
         ApprovalError: The file cannot be written.
     """

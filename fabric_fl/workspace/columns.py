@@ -22,7 +22,7 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
 
     The result's `ranges` lists the columns for which the user must still enter a minimum and a maximum. In each entry,
     `line` is the text with which that column's line starts in the schema's YAML, so that the page's script can find
-    the line and insert the range.
+    the line and insert the range. `around` is a rounded range around the column's values, as a hint.
 
     Raises:
         TableError: The content is not a table, or has no such column.

@@ -81,6 +81,7 @@ def preview_disclosure(
     table.memory = HoldoutMemory(private)
     if terms.crossing is not None:
         return _linked_preview(terms, terms.crossing, table, file, settings.msp_id)
+    # `version` is the method that protects the histograms: 1 reports small counts as 0, and 2 rounds all at random.
     if is_counting:
         version = version_of(task.model.architecture)
     else:
@@ -91,6 +92,7 @@ def preview_disclosure(
         counts, sent_before = counts_to_send(table, schema, counts_folder(private), private, version)
     columns, warnings, obstacle = tuple(column.name for column in schema.columns), list[str](), None
     parts = rehearse(task, terms, counts, table, private)
+    # `parts` has the records that each planned analysis would use, the main one first. It is empty for training.
     if parts:
         trained, kept = parts[0].records, parts[0].held_out
         columns = (*parts[0].study.columns_read, parts[0].study.target.name)
@@ -138,10 +140,7 @@ def _rare_category_warnings(groups: Sequence[SmallGroup], schema: Schema) -> Ite
 def _linked_preview(
     terms: DataSpec, crossing: LinkedLayout, table: OwnTable, file: Path, owner: str
 ) -> DisclosurePreview:
-    """Return the disclosure preview for one party of a linked analysis.
-
-    It has the party's part of the schema, its number of records, and the headers of the columns that are not read.
-    """
+    """Return the preview for one party of a linked analysis. Parties hold different columns on the same people."""
     part = crossing.part(owner)
     if part is None:
         remedy = "Omit the table: your computer only helps to compute the result."

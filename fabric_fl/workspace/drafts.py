@@ -39,6 +39,7 @@ class Draft:
         name: The table's display name.
         person: The name of the author, who is the only one to see the table's records.
         since: When the draft was begun, in UTC.
+        said: What the author has entered in the form.
         asked: MSP ids of the invited organisations; empty until they are chosen.
         until: The last day on which an organisation can join.
         message: The author's message to the other organisations.
@@ -81,11 +82,7 @@ class Drafts:
         return draft
 
     def find(self, draft_id: str) -> Draft:
-        """Return the draft with the ID `draft_id`.
-
-        Raises:
-            DraftMissing: There is no draft with this ID.
-        """
+        """Return the draft with this ID; raise `DraftMissing` if there is none."""
         if len(draft_id) == 16 and draft_id.isalnum() and draft_id.isascii():  # an id, never a path
             with suppress(OSError, ValueError, TypeError, KeyError):
                 return _draft_from_json(json.loads((self.folder(draft_id) / _DRAFT).read_text(encoding="utf-8")))

@@ -70,6 +70,8 @@ def _tasks_to_rehearse(task: Task, terms: DataSpec, counts: Counts) -> Iterator[
     name, kind, plan = name_of(task), planned_kind(task), terms.plan
     if not kind_of(kind).results:
         return
+    # A main task that needs no more histograms is run as it is. Otherwise it is built from the plan, with this
+    # organisation's histograms times the number of trainers in place of the combined ones.
     is_counted = not kind_of(task.model.kind).is_counting and (terms.counts is not None or plan is None)
     if is_counted:
         yield task

@@ -39,7 +39,7 @@ class TableSketch:
         """
         columns = sample_columns(table, reading, _ROWS)
         rows = Counter(zip(*(map(word_of, column.cells) for column in columns), strict=True))
-        copies = (repr((row, copy)) for row, count in rows.items() for copy in range(count))
+        copies = (repr((row, copy)) for row, count in rows.items() for copy in range(count))  # Duplicates differ.
         hashes = (hashlib.sha256(text.encode()).hexdigest()[:10] for text in copies)
         return cls(rows.total(), tuple(heapq.nsmallest(_SAMPLE, hashes)))
 
@@ -51,5 +51,6 @@ class TableSketch:
         """
         if not self.sample or self.rows > _GROWTH * earlier.rows:
             return False
+        # A hash above this sample's largest could not be in the sample even if its row still exists, so it is ignored.
         comparable = [each for each in earlier.sample if self.rows <= _SAMPLE or each <= self.sample[-1]]
         return 2 * len(set(comparable) & set(self.sample)) > len(comparable)

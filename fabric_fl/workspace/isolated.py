@@ -69,7 +69,7 @@ def _run_and_wait_for_reply(seconds: float, work: tuple[Any, ...]) -> Any:
         if not receiver.poll(seconds):
             raise _table_too_large_error(f"took longer than {seconds:g} seconds")
         return receiver.recv()
-    except EOFError as error:
+    except EOFError as error:  # The process ended without a reply, which is taken as a lack of memory.
         raise _table_too_large_error("took too much memory") from error
     finally:
         receiver.close()

@@ -192,7 +192,7 @@ class JobStore:
         last = read_exit_status(self._private, task)
         if last is None:
             return JobState(WAITING, desired)
-        if not last.code:
+        if not last.code:  # The process ended without an error.
             return JobState(DONE, desired, exit_status=last)
         is_open = last.needs_person and not self._was_approved_since_exit(task, last)
         return JobState(NEEDS_PERSON if is_open else WAITING, desired, exit_status=last)

@@ -114,10 +114,7 @@ class ChoiceStore:
 
 
 def _words_for_column(given: Mapping[str, str | Sequence[str]], name: str) -> list[str]:
-    """Return `given[name]`, the cell texts listed for a column, as a list; a single string becomes a list of one.
-
-    The list is empty if the column has no entry.
-    """
+    """Return the cell texts that `given` lists for a column, always as a list; empty if it has no entry."""
     words = given.get(name, ())
     return [words] if isinstance(words, str) else list(words)
 

@@ -161,11 +161,7 @@ class TableStore:
                 shutil.rmtree(folder, ignore_errors=True)
 
     def find(self, table_id: str) -> StoredTable:
-        """Return the table with the ID `table_id`.
-
-        Raises:
-            FileRefused: There is no table with this ID.
-        """
+        """Return the table with this ID; raise `FileRefused` if there is none."""
         folder = self._workspace.tables / table_id
         if len(table_id) == 16 and table_id.isalnum() and table_id.isascii():  # an id, never a path
             with suppress(OSError, ValueError, TypeError):

@@ -166,11 +166,7 @@ class UserStore:
         self._workspace = workspace
 
     def colleagues(self) -> tuple[Colleague, ...]:
-        """Return all colleagues, in the order of their invitation.
-
-        Raises:
-            PeopleError: people.json cannot be read.
-        """
+        """Return all colleagues in the order of their invitation; raise `PeopleError` if people.json is unreadable."""
         path = self._people_file
         try:
             return tuple(map(_colleague_from_json, json.loads(path.read_text(encoding="utf-8"))["people"]))
@@ -342,10 +338,7 @@ class UserStore:
 
     @property
     def _approver_mark(self) -> Path:
-        """The path of a marker file whose existence shows that the organisation has had an approver with a passkey.
-
-        The file remains even if all approvers are removed later.
-        """
+        """The marker file that shows that the organisation has ever had an approver with a passkey."""
         return self._workspace.root / "had-an-approver"
 
     def _with_new_invitation(self, colleague: Colleague, by: Actor) -> tuple[Colleague, str]:

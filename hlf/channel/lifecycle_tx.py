@@ -30,10 +30,10 @@ from hlf.protoutil import (
 )
 
 NAMESPACE = "_lifecycle"
-VERSION = "syscc"
+VERSION = "syscc"  # the version of every system chaincode
 NAMESPACES = "namespaces"
 """The key prefix of definitions. An organisation's approvals use the same prefix in its implicit collection."""
-CHAINCODE_SOURCES = "chaincode-sources"
+CHAINCODE_SOURCES = "chaincode-sources"  # the key prefix of the package IDs that an organisation has approved
 DEFINITION_TYPE = "ChaincodeDefinition"
 ENDORSEMENT_POLICY = "/Channel/Application/Endorsement"
 LIFECYCLE_ENDORSEMENT_POLICY = "/Channel/Application/LifecycleEndorsement"

@@ -40,7 +40,7 @@ VALID = int(transaction_pb2.VALID)
 _Message = TypeVar("_Message", bound=Message)
 _TYPES = (common_pb2.ENDORSER_TRANSACTION, common_pb2.CONFIG_UPDATE, common_pb2.CONFIG)
 _CACHED_POLICIES = 256
-_LSCC = "lscc"
+_LSCC = "lscc"  # the namespace in which Fabric 1.4's lifecycle keeps its definitions
 
 _Key = tuple[str, str, bytes]  # namespace, collection, key
 
@@ -87,7 +87,7 @@ class TxValidator:
         """Return a validation code for each transaction in a block. MVCC conflicts are checked later, at commit."""
         codes: list[int] = []
         seen = set()
-        changed: set[_Key] = set()
+        changed: set[_Key] = set()  # keys whose key-level policy a transaction of this block has set
         self.unchecked = {}
         with self._ledger.snapshot() as snapshot:
             for envelope in block.data.data:
@@ -201,9 +201,10 @@ class TxValidator:
     ) -> Iterator[Policy]:
         """Yield the endorsement policies for a transaction's writes to one namespace.
 
-        Each written key needs its key-level policy, or else its collection's or the chaincode's.
+        Each written key needs its key-level policy, or else its collection's or the chaincode's. With no writes, the
+        chaincode's applies. A key in `changed` raises `InvalidPolicy`, because it was endorsed under an older policy.
         """
-        general = set()
+        general = set()  # collections with a written key that has no key-level policy
         written = part.written_keys()
         for collection, keys in written.items():
             guarded = snapshot.state.has_policies(part.namespace, collection)

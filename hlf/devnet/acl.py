@@ -54,13 +54,7 @@ class AccessDenied(Exception):  # noqa: N818
 
 
 class ACL:
-    """One peer's access control on one channel.
-
-    Args:
-        config: The channel's configuration.
-        local_msp_id: The peer's organisation.
-        signatures: The verifier of clients' signatures.
-    """
+    """The access control of one peer, which the organisation `local_msp_id` runs, on one channel."""
 
     def __init__(self, config: ChannelConfig, local_msp_id: str, signatures: SignatureCache) -> None:
         self._config = config

@@ -28,16 +28,7 @@ def admission_block(
     newcomers: Sequence[Organization],
     anchor_peers: AnchorPeers,
 ) -> common_pb2.Block:
-    """Build the signed configuration block that adds new organisations to the channel.
-
-    Args:
-        config: The channel's present configuration.
-        ledger: The ledger to which the block will be appended.
-        orderer: The orderer's identity, which signs the block.
-        members: The organisations that belong to the channel.
-        newcomers: The organisations to add.
-        anchor_peers: Host and port of each newcomer's peer, by MSP id.
-    """
+    """Build the signed configuration block that adds `newcomers` to the channel, to be appended to `ledger`."""
     after = configtx_pb2.Config()
     after.CopyFrom(config.config)
     for organization in newcomers:

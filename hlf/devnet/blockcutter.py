@@ -10,11 +10,7 @@ from hlf.channel.channelconfig import BatchSettings
 
 
 class BlockCutter:
-    """Collect transactions until they fill a block, by count or by size. The orderer handles the batch timeout.
-
-    Args:
-        settings: The limits on count and size. The timeout is ignored.
-    """
+    """Collect transactions until they fill a block, by count or by size. The orderer handles the batch timeout."""
 
     def __init__(self, settings: BatchSettings) -> None:
         self._settings = settings

@@ -22,10 +22,6 @@ class LedgerClosed(RuntimeError):  # noqa: N818
 class Committer:
     """Validate and commit blocks in a dedicated thread, and wake waiting callers in the event loop.
 
-    Args:
-        ledger: The ledger to which blocks are committed.
-        validator: The validator that checks each block's transactions first.
-
     Attributes:
         before_commit: A fault injection hook, called in the writing thread before each block. An exception from it
             fails the commit, just as an error in writing to the ledger would.

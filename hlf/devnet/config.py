@@ -30,7 +30,7 @@ _OPTIONAL = (
 )
 _INSIDE = re.compile(r"inside(?::([A-Za-z_][\w.]*:[A-Za-z_]\w*))?")
 _DEFAULT_INSIDE_FACTORY = "fl_chaincode.server:FLChaincode"
-"""The factory for the bare address ``inside``. Earlier versions wrote that, and services still use their files."""
+"""The factory for the bare address ``inside``. It creates fabric-fl's federated learning chaincode."""
 _BATCH = {
     "max_messages": "max_message_count",
     "max_bytes": "absolute_max_bytes",

@@ -37,12 +37,7 @@ _TIMEOUT = 10.0
 
 
 class ControlServer:
-    """A loopback server through which other processes, such as tests, inject faults into a running devnet.
-
-    Args:
-        faults: The `Faults` object whose methods are called.
-        msp_ids: The organisations that a request may name.
-    """
+    """A loopback server through which other processes call methods of `faults`, for the organisations in `msp_ids`."""
 
     def __init__(self, faults: Faults, msp_ids: tuple[str, ...]) -> None:
         self._faults = faults

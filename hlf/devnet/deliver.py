@@ -168,6 +168,7 @@ class DeliverHandler:
             return number
         if kind == "oldest" or seek.start == seek.stop:
             return start  # "newest" to "newest" is one block, even if more are committed meanwhile.
+        # Any other position gives 0. A stop below the start is never reached, so such a stream has no end.
         return self._channel.height(self._msp_id) - 1 if kind == "newest" else 0
 
     def _check_client_identity(self, creator: bytes) -> None:
@@ -179,13 +180,7 @@ class DeliverHandler:
 
 
 class DeliverService(events_pb2_grpc.DeliverServicer):  # type: ignore[misc]
-    """The gRPC service through which one organisation's devnet peer streams blocks to clients: Fabric's Deliver.
-
-    Args:
-        channel: The channel whose blocks are streamed.
-        msp_id: The MSP ID of the peer's organisation.
-        check: Function that raises `AccessDenied` if a request's signer may not use a resource such as `event/Block`.
-    """
+    """The gRPC service through which one organisation's devnet peer streams blocks to clients: Fabric's Deliver."""
 
     def __init__(self, channel: Channel, msp_id: str, check: Callable[[str, SignedData], None]) -> None:
         def status(code: int) -> events_pb2.DeliverResponse:

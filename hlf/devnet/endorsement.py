@@ -164,6 +164,7 @@ class Endorsement:
             self._cancel_pending_requests()
 
     async def _collect_until_policies_met(self, namespaces: tuple[str, ...]) -> None:
+        """Ask a set of endorsers (`layout`) that meets these chaincodes' policies, and another set if one fails."""
         layout = self._minimal_endorser_set(namespaces)
         if not layout:
             raise _no_combination_error()
@@ -221,15 +222,12 @@ class Endorsement:
             self._calls[msp_id] = asyncio.create_task(self._endorse(msp_id))
 
     async def _endorse(self, msp_id: str) -> Response:
-        """Ask one organisation's peer to endorse the proposal, and return its response.
-
-        With devnet's `once` setting, only the first peer runs the chaincode, and later peers sign that peer's result.
-        """
+        """Ask one organisation's peer to endorse the proposal, and return its response."""
         response, simulation = await call_endorser(
             self._endorsers[msp_id], self._signed, local=msp_id == self._local, simulation=self._simulation
         )
         if self._once:
-            self._simulation = simulation
+            self._simulation = simulation  # Later peers sign this result instead of running the chaincode.
         return response
 
     def _record_endorser_failure(self, msp_id: str, message: str) -> None:

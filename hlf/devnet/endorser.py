@@ -139,6 +139,7 @@ class Endorser:
             if self._faults.active:
                 self._faults.before_endorsement(self.msp_id)
             if simulation is None:
+                # With faults active, a query is endorsed too, so that a fault can falsify its payload.
                 simulation = await self._simulate(proposal, signed, evaluate and not self._faults.active)
         except (ChaincodeError, SimulationError) as error:
             _log.warning("%s: failed to invoke chaincode %s: %s", self.msp_id, proposal.chaincode, error)
@@ -281,7 +282,7 @@ class Endorser:
         params = TransactionParams(proposal.channel_id, proposal.tx_id, signed, simulator, info)
         proposal.input.decorations.clear()  # As in Fabric, a client may not set decorations.
         if evaluate:
-            proposal.input.decorations[QUERY_ONLY_DECORATION] = b""
+            proposal.input.decorations[QUERY_ONLY_DECORATION] = b""  # shows the chaincode that its writes are discarded
         try:
             response, event = await self._support.execute(params, name, proposal.input)
             if evaluate and response.status < 400:

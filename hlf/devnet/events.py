@@ -43,6 +43,7 @@ def filtered_block(block: common_pb2.Block) -> events_pb2.FilteredBlock:
 
 
 def _parsable_transactions(block: common_pb2.Block) -> Iterator[tuple[UnpackedEnvelope, int]]:
+    """Yield each parsable envelope with its validation code. In a block without codes, all count as VALID (0)."""
     flags = block.metadata.metadata[TRANSACTIONS_FILTER]
     for data, code in zip(block.data.data, flags or bytes(len(block.data.data)), strict=True):
         try:

@@ -97,11 +97,7 @@ class Faults:
         self.active = True
 
     def cut_streams(self, msp_id: str) -> int:
-        """Simulate broken connections: end the open event streams, block streams and commit status calls of a peer.
-
-        Returns:
-            The number of calls that were ended.
-        """
+        """End a peer's open streams and commit status calls, as a broken connection would; return how many ended."""
         streams = list(self._streams[msp_id])
         for stream in streams:
             stream.cut()
@@ -274,10 +270,7 @@ class _Lag:
         self.ended = asyncio.Event()
 
     def snapshot(self) -> Snapshot:
-        """Return the old ledger state that a peer serves while a test makes it lag behind the other peers.
-
-        Several transaction simulators share the underlying snapshot, so closing the returned object leaves it open.
-        """
+        """Return the old ledger state that a peer serves while a test makes it lag behind the other peers."""
         return _SharedSnapshot(self._pinned)
 
     def end(self) -> None:

@@ -126,7 +126,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         self._check_channel(proposal.channel_id)
         name = proposal.spec.chaincode_id.name
         targets = list(request.target_organizations)
-        protected = bool(proposal.transient) and not targets
+        protected = bool(proposal.transient) and not targets  # Transient data must stay in this organisation.
         available = self._endorsers_with_chaincode(name)
         wanted = [self._msp_id] if protected else targets or list(available)
         candidates = random.sample(wanted, len(wanted))
@@ -248,7 +248,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         except MalformedMessage as error:
             raise RpcError(_INVALID, f"invalid chaincode events request: {error}") from error
         self._check_acl("gateway/ChaincodeEvents", request.channel_id, signed, request.identity)
-        passed = not request.after_transaction_id
+        passed = not request.after_transaction_id  # whether the transaction to resume after has gone by
         async for block in self._channel.blocks(self._start_block(request), self._msp_id):
             matching: list[chaincode_event_pb2.ChaincodeEvent] = []
             for event in chaincode_events(block):
@@ -286,10 +286,7 @@ class GatewayService(gateway_pb2_grpc.GatewayServicer):  # type: ignore[misc]
         return name in SYSTEM_CHAINCODES or self._channel.definitions.current(name) is not None
 
     def _policy(self, chaincodes: Sequence[str]) -> Callable[[tuple[str, ...]], bool]:
-        """Return a function that says whether a tuple of MSP IDs satisfies all these chaincodes' endorsement policies.
-
-        The function assumes that the peer of each of those organisations endorses.
-        """
+        """Return a test of whether the peers of a tuple of MSP IDs satisfy these chaincodes' endorsement policies."""
         policies = self._channel.endorsement_policies(chaincodes)
         msps = self._channel.config.msps
 

@@ -42,16 +42,7 @@ def genesis_block(
     anchor_peers: AnchorPeers,
     batch: BatchSettings = _DEFAULT_BATCH,
 ) -> common_pb2.Block:
-    """Build a channel's genesis block, which holds its initial configuration of organisations and orderer.
-
-    Args:
-        channel_id: The channel's name.
-        organizations: The organisations that run peers.
-        orderer: The ordering organisation.
-        orderer_address: Host and port of its orderer.
-        anchor_peers: Host and port of each organisation's peer, by MSP id.
-        batch: How blocks are cut.
-    """
+    """Build a channel's genesis block, which holds its initial configuration of organisations and orderer."""
     root = configtx_pb2.ConfigGroup(mod_policy=_ADMINS)
     _set_config_value(root, "HashingAlgorithm", configuration_pb2.HashingAlgorithm(name="SHA256"))
     # Fabric hashes a block's data in one piece, not as a Merkle tree, and a peer rejects any other width.

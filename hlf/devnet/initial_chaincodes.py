@@ -126,7 +126,7 @@ def missing_definitions(
 ) -> list[list[ChaincodeDefinition]]:
     """Return the chaincode definitions in devnet's configuration that are not yet committed, as one list per block.
 
-    The definitions of new chaincodes share one block. Each upgrade needs a separate block.
+    New chaincodes share one block. An upgrade reads the previous definition, so each needs a separate block.
 
     Raises:
         InvalidConfig: A different definition is committed with the same name and sequence number, or a new chaincode
@@ -138,6 +138,7 @@ def missing_definitions(
         if committed is None:
             missing.append(wanted)
         elif committed.sequence < wanted.sequence:
+            # Fabric lets a sequence number rise only by one, so each number in between is committed too.
             later += [replace(wanted, sequence=each) for each in range(committed.sequence + 1, wanted.sequence + 1)]
         elif committed.sequence == wanted.sequence and committed != wanted:
             raise InvalidConfig(
@@ -150,7 +151,6 @@ def missing_definitions(
             raise InvalidConfig(f"chaincodes: {problem}")
         if definition.sequence != 1:
             raise InvalidConfig(f"chaincodes: the first definition of {definition.name} has sequence 1")
-    # An upgrade reads the previous definition, so each needs its own block.
     return [batch for batch in (missing, *([each] for each in later)) if batch]
 
 

@@ -190,7 +190,7 @@ class LifecycleSCC:
             return simulator.get_private_data(NAMESPACE, collection, key)
 
         sequence = argument.sequence
-        if sequence == 0:
+        if sequence == 0:  # 0 asks for the next sequence if that is approved, and else for the committed one.
             sequence = read_sequence(_public_reader(simulator), argument.name)
             if get_private(metadata_key(NAMESPACES, private_name(argument.name, sequence + 1))) is not None:
                 sequence += 1
@@ -306,7 +306,7 @@ def _approval_mismatches(definition: ChaincodeDefinition, msp_id: str, simulator
         for key, value in entries.items()
         if simulator.get_private_data_hash(NAMESPACE, collection, key) != hashlib.sha256(value).digest()
     ]
-    if metadata_key(NAMESPACES, approved) in differing:
+    if metadata_key(NAMESPACES, approved) in differing:  # The organisation has not approved this sequence at all.
         return [_PARAMETERS_TYPE]
     return [key.rpartition("/")[2] for key in differing]
 

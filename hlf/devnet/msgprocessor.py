@@ -36,13 +36,7 @@ class Rejected(Exception):  # noqa: N818
 
 
 class MessageProcessor:
-    """The orderer's checks on each transaction that is submitted to a channel: its type, size and signer.
-
-    Args:
-        config: The channel's configuration.
-        signatures: The cache of verified signatures.
-        absolute_max_bytes: Maximum size of a transaction.
-    """
+    """The orderer's checks on each transaction that is submitted to a channel: its type, size and signer."""
 
     def __init__(self, config: ChannelConfig, signatures: SignatureCache, absolute_max_bytes: int) -> None:
         self._config = config

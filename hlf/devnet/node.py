@@ -254,10 +254,7 @@ class Devnet:
             _log.info("new on the channel: %s", ", ".join(each.msp_id for each in new))
 
     async def _open_channel(self, ledger: KVLedger, orderer: Organization) -> tuple[SignatureCache, Channel]:
-        """Start the channel's committer and orderer, and return (cache of verified signatures, `Channel`).
-
-        The peers that are started later share both objects.
-        """
+        """Start the channel's committer and orderer, and return (cache of verified signatures, `Channel`)."""
         config = _latest_channel_config(ledger)
         signatures = SignatureCache(config.msps)
         committer = Committer(ledger, TxValidator(config, ledger, signatures))

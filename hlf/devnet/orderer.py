@@ -172,12 +172,7 @@ DeliverHandler = Callable[
 
 
 class AtomicBroadcastService(ab_pb2_grpc.AtomicBroadcastServicer):  # type: ignore[misc] # generated, untyped
-    """The orderer's gRPC service, which accepts transactions (`Broadcast`) and streams blocks (`Deliver`).
-
-    Args:
-        orderer: The orderer that receives broadcast transactions.
-        deliver: The handler that streams the orderer's blocks.
-    """
+    """The orderer's gRPC service, which accepts transactions (`Broadcast`) and streams blocks (`Deliver`)."""
 
     def __init__(self, orderer: Orderer, deliver: DeliverHandler) -> None:
         self._orderer = orderer

@@ -17,6 +17,7 @@ from hlf.devnet.chaincode import ChaincodeServer
 from hlf.osutil.atomic_write import write_atomically
 
 _LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+-]*")
+# In devnet's configuration, `inside[:module:name]` runs code in devnet's process. A package may not have this address.
 _INSIDE = re.compile(r"inside(:(?![0-9]+$).*)?")
 _MAX_UNPACKED = 16 * 1024 * 1024
 """Maximum unpacked size. A ccaas package holds only an address and indexes, so more is a mistake or an attack."""

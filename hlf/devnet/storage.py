@@ -17,11 +17,7 @@ _PORTS = "ports.json"
 
 
 class Storage:
-    """The folder in which devnet keeps its state: keys, CA databases, chaincode packages, ports and the ledger.
-
-    Args:
-        folder: The folder's path. None uses a temporary folder, with the ledger, CA databases and packages in memory.
-    """
+    """Devnet's state in `folder`. With None, keys are in a temporary folder and the databases are in memory."""
 
     def __init__(self, folder: Path | None) -> None:
         self._persistent = folder is not None

@@ -14,8 +14,8 @@ from hlf.gateway.errors import CommitError
 from hlf.gateway.proposal import Proposal
 from hlf.gateway.signable import Signer
 
-# Fabric's gateway passes a query with transient data to no other organisation. Unlike naming the caller's MSP ID as the
-# target, this lets the peer itself say what is wrong with an identity that it does not know.
+# Dummy transient data: Fabric's gateway sends a query with any transient data only to its own organisation's peers.
+# Naming the caller's MSP ID as the target would also do that, but would hide why a peer rejects an unknown identity.
 _KEEP_LOCAL = {"local": b""}
 
 

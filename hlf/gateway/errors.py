@@ -143,6 +143,7 @@ class GatewayError(FabricError):
             else f"{message}{detail_text}{transaction_text}"
         )
         remedy = _DEPLOY_REMEDY if message.startswith(_NOT_LOCAL) else remedy
+        # The code and remedy are those of a rejected identity, or else of a TLS or clock problem, or else the usual.
         known = problem[:2] if problem else (None, _SOCKET_CLOSED_REMEDY if closed else remedy)
         code, remedy = next((meaning for text, meaning in _IDENTITY_ERRORS.items() if text in full_message), known)
         super().__init__(full_message, code=code, remedy=remedy)

@@ -55,10 +55,7 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         return call
 
     def unary_stream(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        """Return a callable for a server-streaming RPC on the current peer.
-
-        If the stream ends because that peer is unavailable, later calls go to the next peer.
-        """
+        """Return a callable for a server-streaming RPC on the current peer."""
         return self._streaming_call_with_failover(
             [channel.unary_stream(method, *args, **kwargs) for channel in self._channels]
         )
@@ -76,10 +73,7 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         return call
 
     def stream_stream(self, method: str, *args: Any, **kwargs: Any) -> Callable[..., Any]:
-        """Return a callable for a bidirectional RPC on the current peer.
-
-        If the stream ends because that peer is unavailable, later calls go to the next peer.
-        """
+        """Return a callable for a bidirectional RPC on the current peer."""
         return self._streaming_call_with_failover(
             [channel.stream_stream(method, *args, **kwargs) for channel in self._channels]
         )

@@ -69,6 +69,7 @@ class PinnedRoots:
     def _follow_changes(self) -> None:
         """Verify and adopt the configuration blocks after the newest one that is known."""
         channel = self._config.channel_id
+        # Walk back from the newest configuration to one that is known (the last item), then verify the others forwards.
         newer = [newest_config_block(self._query, channel)]
         while newer[-1].header.number > self._number:
             newer.append(_config_block_at(self._query, channel, newer[-1].header.number - 1))

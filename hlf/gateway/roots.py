@@ -21,18 +21,13 @@ _MAX_PARALLEL_QUERIES = 16
 
 
 class ChannelRoots:
-    """The root CAs of a channel's organisations, on which the peers of a majority of organisations agree.
-
-    Args:
-        profile: The connection profile that lists the peers to ask and provides the caller's identity.
-        channel: The channel's name.
-    """
+    """The root CAs of a channel's organisations, on which the peers of most organisations in `profile` agree."""
 
     def __init__(self, profile: ConnectionProfile, channel: str) -> None:
         self._profile = profile
         self._channel = channel
         self._configs: dict[str, ChannelConfig] = {}  # by organisation: the configuration that its peer reported
-        self._silent: GatewayError | None = None
+        self._silent: GatewayError | None = None  # the last error from asking a peer; raised if too few answer
 
     def require(self, identity: Identity) -> None:
         """Check that an identity's certificate chains to a root CA of its organisation.

@@ -20,7 +20,7 @@ from hlf.ledger.rwset import CollectionRWSet, Height, TxRWSet, is_delete, versio
 from hlf.ledger.statedb import PUBLIC, StateDB, Update, UpdateBatch
 
 _VALIDATION_PARAMETER = "VALIDATION_PARAMETER"
-_HASH_OF_NOTHING = hashlib.sha256(b"").digest()
+_HASH_OF_NOTHING = hashlib.sha256(b"").digest()  # Writing an empty value deletes the key.
 
 
 def validate(rwset: TxRWSet, state: StateDB, updates: UpdateBatch) -> int:
@@ -101,7 +101,7 @@ def _validate_hashed_reads(namespace: str, collection: CollectionRWSet, state: S
 def _validate_range_query(
     namespace: str, query: kv_rwset_pb2.RangeQueryInfo, state: StateDB, updates: UpdateBatch
 ) -> bool:
-    # An iterator that was not exhausted saw its end key; an exhausted one stopped before it.
+    # If the chaincode stopped reading early, `end_key` is the last key that it read, so the range includes that key.
     current = _current_range(
         namespace, query.start_key.encode(), query.end_key.encode(), state, updates, not query.itr_exhausted
     )

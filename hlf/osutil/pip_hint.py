@@ -9,11 +9,7 @@ import sys
 
 
 def package_command(*packages: str) -> str:
-    """Return the shell command that installs packages into the current environment, for a user to type.
-
-    Args:
-        packages: Package names, or pip options such as `-r FILE`.
-    """
+    """Return the shell command with which a user installs `packages`: names, or pip options such as `-r FILE`."""
     command = package_argv(*packages)
     return subprocess.list2cmdline(command) if sys.platform == "win32" else shlex.join(command)
 

@@ -59,7 +59,7 @@ def claim(host: str, port: int) -> bool:
         holder, _ = reservations.get(port, (os.getpid(), 0.0))
         if holder != os.getpid() or not is_free(host, port):
             return False
-        reservations.setdefault(port, (holder, 0.0))
+        reservations.setdefault(port, (holder, 0.0))  # With time 0, it expires as soon as this process ends.
     return True
 
 

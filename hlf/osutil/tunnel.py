@@ -1,7 +1,7 @@
 """Decide whether a TLS connection to a peer, an orderer or a blob store goes through the environment's proxy.
 
 It does, unless the host is in `no_proxy` or is this machine. Many proxies allow only port 443, so a server that the
-proxy does not reach is contacted directly if that is possible. `grpc_proxy` sets a proxy for peers without this test.
+proxy does not reach is contacted directly if that is possible. For gRPC, the variable `grpc_proxy` overrides this.
 """
 
 from __future__ import annotations
@@ -108,7 +108,10 @@ def _is_exempt(address: str, environ: Mapping[str, str]) -> bool:
 
 
 def _try_routes(proxy: str, address: str) -> Route:
-    """Return a route that works. If none does, it is the proxy only if that is willing, but misses the server."""
+    """Return the proxy if it reaches the server, or else the direct route if that does.
+
+    If neither does, the route is uncertain: the proxy if it tried but failed (status 5xx), and otherwise direct.
+    """
     status = _tunnel_status(proxy, address)
     if status == 200:
         return Route(proxy)

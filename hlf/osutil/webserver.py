@@ -48,7 +48,7 @@ class _TimeoutProtocol(H11Protocol):
         """
         super().connection_made(transport)
         self._received = 0
-        self._seen: tuple[object, bool] = (None, True)
+        self._seen: tuple[object, bool] = (None, True)  # `cycle` and `_is_idle` at the last check
         self._last_received_at = self.loop.time()
         self._check = self.loop.call_later(_CHECK_INTERVAL_S, self._check_progress)
         if self.limit_concurrency is not None and len(self.connections) >= self.limit_concurrency:
@@ -72,7 +72,7 @@ class _TimeoutProtocol(H11Protocol):
 
     @property
     def _is_idle(self) -> bool:
-        return self.cycle is None or self.cycle.response_complete
+        return self.cycle is None or self.cycle.response_complete  # uvicorn's `cycle` is the latest request
 
     def _make_room(self) -> None:
         """Free a slot in the server by aborting another HTTP connection, so that idle clients cannot fill all slots.

@@ -13,7 +13,7 @@ from fl_chaincode.state import Reader, Writer
 def init(state: Writer, caller: Caller, configured: Sequence[str]) -> Consortium:
     """Write the consortium once, from the list that each operator configured at its own chaincode process.
 
-    If their lists differ, peers endorse different writes, and Fabric cannot combine these into one transaction.
+    Peers with different lists endorse different writes, so as many as the endorsement policy requires must agree.
     """
     wanted = Consortium(tuple(sorted(configured)))
     distinct = len(frozenset(configured)) == len(configured)

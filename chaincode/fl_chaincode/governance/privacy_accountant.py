@@ -5,8 +5,8 @@ with standard deviation z. Each record is sampled with probability 1/m. The step
 one number for each order. Divergences add up over steps, so a budget stores their sum by order, in whole billionths.
 
 Whether a budget covers the sum is decided at one order, which follows from the budget and not from the spending. So the
-guarantee holds even if tasks are chosen after earlier results are known. Users are shown the smallest epsilon that the
-sum gives at any order (`spent_epsilon`), which does not depend on the budget's epsilon.
+guarantee of an unchanged budget holds even if tasks are chosen after earlier results are known. Users are shown the
+smallest epsilon that the sum gives at any order (`spent_epsilon`), which does not depend on the budget's epsilon.
 
 Only correctly rounded `decimal` operations are used, so that every organisation gets the same integers. These must
 never change, because `audit verify` executes old transactions again.

@@ -1,4 +1,4 @@
-"""Differential privacy budgets: each organisation's limit for a purpose, and the charges of tasks against it.
+"""Differential privacy budgets: each organisation's limit for a purpose (a named use of data), and tasks' charges.
 
 An organisation sets its own budget. A task with noise (DP-SGD) charges it once for each model number `j`, with the
 trainer's first update for that model. A trainer whose budget cannot cover the charge is not selected. A repeated round

@@ -1,7 +1,8 @@
 """The scoring rule ``merit``: pay trainers by their cumulative scores for helpfulness and novelty (docs/pay.md).
 
 A *scorer* is a validator that has revealed its scores (its `Opening`). It gives each *unit*, an update or a masking
-group, two scores: how much it `helped` the model, and how much of that was `new`. No scorer counts for its own unit.
+group (trainers whose updates can be read only as a sum), two scores: how much it `helped` the model, and how much of
+that was `new`: not a mix of the last round's updates or a scaled copy of the model. No scorer counts for its own unit.
 Each kind is summed over the task in an `Account`, and divided by the sum of the *typical* (median) scores. The more the
 scorers disagree, the larger the *doubt*, which pulls that ratio towards 1. The two ratios give the contribution
 (`grade`), by which trainers are paid: an integer, where 1,000,000 is average.
@@ -21,14 +22,15 @@ from fl_chaincode.records import Account, Merit, Opening
 CAUTION = 3
 """The doubt about how much an update helped is this many times the typical disagreement.
 
-The disagreement about the update itself is not used, or one ally's extreme scores could lift a bad update to average.
+Doubt pulls a ratio towards 1. If it came from the disagreement about the update itself, one allied scorer could raise
+it with extreme scores, and so lift a bad update to average.
 """
 
 NEW_WEIGHT = 2
 """A contribution is the ratio for helpfulness, but at most this many times the ratio for novelty."""
 
 DISAGREEMENT_DIVISOR = 4
-"""`neutral_points` divides by typical scores, which vanish as a model converges, plus 1/4 of the disagreement."""
+"""Typical scores vanish as a model converges, so `neutral_points` adds 1/4 of the disagreement to its divisor."""
 
 RECORDS_METRIC = "num_examples"
 """The metric in which a scorer says how many held-out records it has."""

@@ -1,9 +1,10 @@
 """Settle committed rounds: turn the validators' revealed scores into payments from the task's escrow.
 
-An *opening* holds one validator's revealed scores and metrics. A round's *share* is its part of the reward budget. The
-rule ``leave-one-out`` divides the share by the round's median scores. Under ``merit`` and ``standing``, scores add up
-over the task to each trainer's contribution (`grade`), which divides what is left after the validators' pay. So rounds
-are settled in order. `Head.unsettled` lists the unpaid rounds. Tokens not earned return to the creator (`sponsor`).
+An *attestation* is a validator's result of recomputing a round, and an *opening* holds its revealed scores and metrics.
+A round's *share* is its part of the reward budget. The rule ``leave-one-out`` pays it in proportion to median scores.
+``merit`` and ``standing`` pay the validators a fee, and the trainers in proportion to their contributions (`grade`).
+Contributions build on the scores of earlier rounds, so these two rules settle rounds in order. `Head.unsettled` lists
+the unpaid rounds. Tokens not earned return to the creator (`sponsor`).
 """
 
 from collections.abc import Mapping, Sequence

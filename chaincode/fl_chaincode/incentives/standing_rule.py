@@ -25,7 +25,7 @@ MIN_SCORERS = 2  # the fewest scorers of an update besides its sender, so that n
 ScoreRecord = TypeVar("ScoreRecord", Standing, Merit)
 
 Units = Mapping[str, tuple[str, ...]]
-"""The scored units, which are single updates or masking groups, each with the organisations whose work it is."""
+"""The scored units, each with its organisations: single updates, or masking groups (updates readable only as a sum)."""
 
 ScoresByScorer = Mapping[str, Mapping[str, int]]
 """The scores that each validator gave, by validator and then by unit."""

@@ -43,8 +43,8 @@ def abort(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
 def awaited(state: Reader, task_id: str, number: int) -> list[str]:
     """Return the trainers without which an open round cannot go on, because aborting and repeating it would not help.
 
-    The list is empty if enough trainers have submitted, or if the repeated round would have other trainers, data
-    declarations or validators. Votes to close and to abort the round can help then.
+    The list is empty if enough trainers have submitted, or if the repeated round would have other validators,
+    trainers or `declarations` (trainers' statements of what data they have). Votes to close and abort can help then.
     """
     stored = lookup.round_record(state, task_id, number)
     head, submitted = lookup.head(state, task_id), lookup.submitters(state, stored)

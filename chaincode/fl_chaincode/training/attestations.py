@@ -2,6 +2,7 @@
 
 An attestation names the new model, the updates that went into it (`included`), the rejected ones (`refused`) and the
 downloaded ones (`fetched`). It is for one `attempt`; another follows if validators fetched different updates.
+Once a round is *sealed* (takes no more updates), trainers *reveal* their updates' digests, and validators attest.
 
 A correction must have the next `version`, so a delayed call cannot restore an older attestation. After the commit, a
 validator that has not attested the committed attempt may do so once, as evidence that it agrees or dissents.
@@ -30,7 +31,8 @@ class AttestationClaim:
     "score_commitment":hash|null,"openings":[{"round","nonce","scores","metrics"}]}``
 
     `model` and `state` are the digests of the new model and the server optimiser's state, and `result` hashes them with
-    `included` and `refused`. `proof` is a hash which shows that the validator knows the digest of the summed updates.
+    `included` and `refused`. `proof` hashes the validator's ID with the digest of the summed updates. Before the
+    commit, that digest is not on the ledger, so a validator must compute the sum, unless another gives it the digest.
     `score_commitment` hashes its still secret scores of the updates, and `openings` reveals those of earlier rounds.
     """
 

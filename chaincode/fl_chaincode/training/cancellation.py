@@ -21,8 +21,8 @@ from fl_chaincode.training import early_stopping
 def cancel(state: Writer, caller: Caller, task_id: str, reason: str | None = None) -> Cancellation:
     """Ask to cancel a task. Its creator's request suffices; otherwise a quorum of its validators must ask.
 
-    By giving a reason, the creator also withdraws the task's results. It can do that once, even after the task has
-    ended.
+    By giving a reason, the creator also withdraws the task's results: they stay on the ledger, and programs show the
+    reason beside them. It can do that once, even after the task has ended.
     """
     task = lookup.task(state, task_id)
     if reason is not None:

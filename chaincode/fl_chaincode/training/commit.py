@@ -1,8 +1,9 @@
 """Commit a round once a quorum attests one result. The decision needs only ledger data, so anyone may call it.
 
-An attestation is a validator's result of recomputing the round, and quorum.py decides what follows from them. A commit
-writes the task's next model, number `j`, and moves the task's `Head`, the record of its current round and model. It
-also settles earlier rounds: it pays trainers by the scores that validators have revealed (opened) since.
+Once a round is sealed (closed to updates), each validator recomputes it and attests the result. quorum.py decides
+whether these attestations lead to a commit, a second attempt, an abort or a dispute. A commit writes the task's next
+model, number `j`, and moves the task's `Head`, the record of its current round and model. It also settles earlier
+rounds: it pays trainers by the scores of their updates, which validators reveal (open) only after that round's commit.
 """
 
 from dataclasses import replace
@@ -38,8 +39,9 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
         state: the ledger.
         task_id: the task's ID.
         number: the round's number.
-        aggregate: the digest of the summed updates. An attestation counts only if its `proof` hashes this digest, which
-            shows that its validator did not just copy the result. With None, the round can fail but not be committed.
+        aggregate: the digest of the summed updates, which is not on the ledger before this call. An attestation counts
+            only if its `proof` is the hash of this digest and its own validator's ID, so it cannot have been copied.
+            With None, the round can fail but not be committed.
     """
     stored = lookup.started_round(state, task_id, number)
     if stored.status == COMMITTED:
@@ -144,9 +146,8 @@ def _settle_earlier(
 ) -> tuple[Head, list[Settlement]]:
     """Settle the earlier unpaid rounds to which no more scores can come; return the task's `Head` and the settlements.
 
-    Nothing is written yet. If the quorum is below the number of validators, a round's last scores are often revealed
-    only after the next commit, so several rounds may be unpaid. If scores add up over the task, each round also waits
-    for the rounds before it.
+    Nothing is written yet. A commit needs only a quorum, so a slower validator may reveal its scores a round late, and
+    several rounds may be unpaid. If scores add up over the task, each round also waits for the rounds before it.
     """
     settlements = []
     earlier = head.unsettled[:-1]  # The last entry is the round that this transaction commits.

@@ -10,8 +10,8 @@ model's round is *settled*, that is, scored and paid. Models are judged in order
 If `Task.stop.v` is set, very small and very large metrics are compared by their significant digits (metric_digits.py).
 
 Validators reveal metrics after a round's commit, so model j is usually judged when model j + 1 or j + 2 is committed.
-The task then finishes with that commit. After a separate rounds:Settle, it finishes when its current round ends. So the
-last model need not be the best. The task's `Head` record names the best (`best_j`) and the last judged (`counted`).
+The task then finishes with that commit. If a separate rounds:Settle stops it, it finishes when its current round ends.
+So the last model need not be the best. The task's `Head` names the best (`best_j`) and the last judged (`counted`).
 """
 
 from collections.abc import Sequence

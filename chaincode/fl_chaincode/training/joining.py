@@ -66,7 +66,8 @@ def record_join(state: Writer, task: Task, trainer: str, record: Record) -> None
     if waiting.status != WAITING or any(trainer not in joined for trainer in task.trainers):
         return
     if isinstance(record, Masking) and task.series is not None:
-        # A repeat of an earlier analysis (`series`) also needs new patients at three trainers; `renew` checks that.
+        # The task repeats a statistical analysis, and the difference of two runs' totals could expose added patients.
+        # So `renew` requires three trainers to state that they have new patients: two could read each other's totals.
         # A transaction cannot read its own writes, so `record` replaces any stored record of this trainer.
         others = [known for known in lookup.maskings(state, task) if known.participant != trainer]
         if not repeated_analyses.renew(state, task, [*others, record]):

@@ -20,7 +20,7 @@ def assign_groups(task: str, trainers: Iterable[str], count: int) -> Groups:
 
 
 def assign_stable_groups(trainers: Iterable[str], count: int) -> Groups:
-    """Return the groups that these trainers always have, whatever the task.
+    """Return the groups that these trainers have in every task with `count` groups.
 
     If each task formed new groups, subtracting the sums of overlapping groups on the same data could expose an update.
     """

@@ -46,8 +46,8 @@ def masking_claim(what: str, text: str) -> MaskingClaim:
 def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table: int = 1) -> Masking:
     """Join a task with secure aggregation, giving the caller's public key and its weight for all rounds.
 
-    The task starts when all its trainers have joined. `table` is the version number of the caller's data. A repeat of
-    an analysis (`series`) also waits until three trainers state a newer version, so they may join again with one.
+    The task starts when all its trainers have joined. `table` is the version number of the caller's data. A task that
+    repeats a statistical analysis (`series`) also needs three newer versions, so its trainers may join again.
     """
     task = masked_task(state, task_id)
     number = None if table == 1 else table  # The record omits version 1.

@@ -1,7 +1,7 @@
 """Encode very large or very small metrics, such as a loss of 2.8e10 or 3e-8, as integers that keep their order.
 
 The ledger holds metrics as whole millionths, in which the first of these is capped and the second is 0. So a validator
-reveals a second integer beside such a metric, under the metric's name plus `SUFFIX`. That integer holds a decimal
+reports a second integer beside such a metric, under the metric's name plus `SUFFIX`. That integer holds a decimal
 exponent and seven digits, and is ordered as the values are, so the median of these integers is that of the values.
 """
 
@@ -37,9 +37,9 @@ def encode_digits(digits: int, exponent: int) -> int:
 def value_of(metrics: Mapping[str, int], name: str) -> int | None:
     """Return the metric `name` at the best precision available, multiplied by `ONE`; None if `metrics` lacks it.
 
-    `metrics` holds it in millionths, and may hold its significant digits under `name` plus `SUFFIX`. These are used
-    only if the value in millionths is capped or has fewer than four digits, and the two entries agree. So a minority of
-    validators that reveals such digits cannot move a median by more than its rounding error.
+    `metrics` holds the validators' medians: the metric in millionths, and perhaps its significant digits under `name`
+    plus `SUFFIX`. The digits are used only if the value in millionths is capped or has fewer than four digits, and the
+    two entries agree. So if only a minority reports digits, it cannot change the value in millionths.
     """
     if name not in metrics:
         return None

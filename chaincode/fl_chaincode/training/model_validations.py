@@ -15,7 +15,7 @@ from fl_chaincode.records import Validation
 from fl_chaincode.state import Reader, Writer
 
 MIN_CASES = 10
-"""The fewest cases (records with the outcome), and half the fewest records. The number of non-cases is not checked."""
+"""A report needs this many cases (records with the outcome), and twice as many records. Non-cases are not checked."""
 CONCORDANCE_STEP, RATE_STEP = 2, 5
 """The rounding steps, in percent, of the concordance and of the predicted and observed rates."""
 

@@ -82,7 +82,7 @@ def _check_messages(round_: Round, organisation: str, exchange: int, claim: Mess
     them that of the posting organisation.
     """
     if exchange > MAX_EXCHANGES:
-        raise invalid("number", f"at most {MAX_EXCHANGES}")  # exchanges:Post calls the exchange `number`.
+        raise invalid("number", f"at most {MAX_EXCHANGES}")  # "number" is the argument's name in exchanges:Post.
     if len(claim.digests) > MAX_MESSAGES or claim.digests.keys() != claim.sizes.keys():
         raise invalid("messages", f"at most {MAX_MESSAGES}, each with a digest and a size")
     party = str(party_order(round_).index(organisation))

@@ -44,6 +44,7 @@ def next_round_or_head(state: KeyReader, task: Task, head: Head, ended: Round, m
 
 
 def _can_pay(state: KeyReader, task: Task, j: int) -> bool:
-    """Return whether enough trainers, or whole groups if masked, have privacy budget left for the j-th model."""
+    """Return whether enough trainers have privacy budget left for the j-th model."""
     payers = privacy_budgets.payers(state, task, task.trainers, j)
+    # With secure aggregation, only the sum of a whole group can be used, so all its members must be able to pay.
     return len(complete_group_members(task.groups, payers) if task.groups else payers) >= task.min_updates

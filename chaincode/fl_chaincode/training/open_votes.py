@@ -20,8 +20,8 @@ CHOICE = "choice"
 def in_task(state: Reader, task: Task, head: Head, round_: Round, me: str) -> Iterator[Action]:
     """Yield to-do entries for the optional calls that the organisation `me` can make in a running task.
 
-    The creator may start an unmasked task without the trainers that have not joined. A validator may support a proposed
-    change of validators. Both may support another organisation's request to cancel the task.
+    The creator may start the task before all trainers have joined, unless it uses secure aggregation. A validator may
+    support a proposed change of validators. Both may support another organisation's request to cancel the task.
     """
     if head.status != RUNNING or me not in (task.sponsor, *round_.validators):
         return

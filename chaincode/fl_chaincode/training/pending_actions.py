@@ -39,12 +39,12 @@ class TaskSnapshot:
 
     Attributes:
         votes: the validators that have voted in the round, by kind of vote and then attempt.
-        agreeing: for each unpaid round, the validators that attested its committed result with a valid proof, and
-            committed to scores.
+        agreeing: for each unpaid round, the validators that attested its committed result, proved that they knew the
+            digest of the summed updates, and committed to scores.
         ending: whether the task ends with the current round, because it was cancelled or stops early.
         absent: the trainers that have not joined, if the task requires joining.
-        barred: the selected trainers whose data declaration has been revoked, or whose privacy budget is spent.
-        behind: in a linked analysis, the parties that have not posted their digests for the current step.
+        barred: the selected trainers whose offer of data for this purpose is revoked, or whose privacy budget is spent.
+        behind: in a multi-party computation, the parties that have not posted the digests of this step's messages.
     """
 
     task: Task

@@ -2,8 +2,8 @@
 
 An attestation is a validator's result of recomputing a round; `Round.q` equal ones are a quorum. Its *proof* hashes the
 validator's ID with the digest of the *aggregate*, the sum of the updates. That digest is not on the ledger before the
-commit, so a validator that only copies another's attestation cannot compute its own proof.
-Only attestations of the round's current *attempt* count; a retry starts the next attempt.
+commit, so a validator that copies an attestation cannot compute its own proof, unless another gives it the digest.
+A *sealed* round takes no more updates. Only attestations of its current *attempt* count; a retry starts the next one.
 """
 
 from collections.abc import Mapping, Sequence

@@ -29,7 +29,7 @@ def check(state: KeyReader, task: Task) -> None:
     """Reject a task that repeats an earlier analysis, unless its settings match those of the analysis's first run.
 
     The first run must have started, and at least three of the task's trainers must have taken part in an earlier run.
-    A task that repeats nothing always passes. The messages call an analysis (`Task.adds_up`) a "study".
+    A task that repeats nothing always passes. Errors call a statistical analysis (`Task.adds_up`) a "study".
     """
     if task.series is None:
         return

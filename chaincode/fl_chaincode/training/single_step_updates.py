@@ -3,9 +3,10 @@
 Other rounds prevent copying in two steps: a commitment (updates:Submit), and later a reveal (updates:Reveal). `publish`
 writes the records of both at once, which is safe in two kinds of task:
 
-- With secure aggregation, a masked update looks random to all others, and a copy would spoil its own group's sum.
+- With secure aggregation, a masked update looks random to all others. Masks cancel only in the sum of a group of
+  trainers that each use their own mask, so a trainer that sends a copy turns its group's sum into noise.
 - With `sending: sealed`, a trainer publishes only the digest, and keeps the file until the round takes no more updates.
-  The file names its author, so validators reject it from a trainer that has copied the digest.
+  The digest covers the author's name in the file, so validators reject the file from a trainer that copied the digest.
 """
 
 from dataclasses import dataclass
@@ -67,8 +68,8 @@ def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: Pub
     if round_.status != OPEN:
         raise FLError("FL-ROUND-SEALED", f"round {number} is {round_.status}")
     weight = claim.num_examples or _joined_weight(state, task_id, me)
-    # `declarations` lists the trainers that have declared their data for the task's purpose. They may have revoked it
-    # since joining, so they are checked again. Only a task with a purpose can charge a privacy budget.
+    # `declarations` lists the trainers that have declared their data for the task's purpose. A declaration can be
+    # revoked after joining, so it is checked again. Only a task with a purpose can charge a privacy budget.
     if claim.num_examples is not None or me in round_.declarations:  # Otherwise masks:Join has checked the weight.
         task = lookup.task(state, task_id)
         updates.check_weight(state, task, round_, me, weight)

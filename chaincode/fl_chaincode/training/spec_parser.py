@@ -2,7 +2,7 @@
 
 specification.py explains the fields. `q` is the validators' quorum, and `k` the number of trainers in a round.
 `masking` is secure aggregation, `privacy` DP-SGD, and `crossing` a linked analysis (vertical federated learning).
-`series` names an analysis to repeat. An *analysis* (`adds_up`, "study" in messages) is one masked sum of statistics.
+An *analysis* (`adds_up`, "study" in messages) is one masked sum of statistics; `series` names an analysis to repeat.
 `byzantine` is how many dishonest trainers the aggregation rule is to tolerate, and each `v` is the version of a rule.
 """
 
@@ -165,7 +165,7 @@ def _check_masking(task: Task, groups: int) -> None:
     """Reject secure aggregation settings that could expose a single update, or that conflict with other settings.
 
     Only the sums of masking groups are visible, so the aggregation rule needs enough groups to compare, and updates
-    cannot be scored by ``leave-one-out``.
+    cannot be scored by ``leave-one-out``, which needs to read each single update.
     """
     smallest = len(task.trainers) // groups
     if smallest < MIN_GROUP_SIZE:

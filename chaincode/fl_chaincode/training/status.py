@@ -2,7 +2,7 @@
 
 This module reads the ledger, and pending_actions.py derives the calls. A task's `Head` names its current round and its
 *unsettled* rounds, which are committed but not paid yet. *Openings* are the scores that validators have revealed, and
-an *exchange* is one step of the multi-party computation in a linked analysis.
+an *exchange* is one step of the multi-party computation in a linked analysis (vertical federated learning).
 """
 
 from collections.abc import Iterator

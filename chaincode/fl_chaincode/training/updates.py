@@ -2,7 +2,7 @@
 
 A round is *sealed* once it takes no more submissions, so no trainer can adapt its update to a revealed one. To *open* a
 commitment is to reveal the digest, weight (number of examples) and nonce that it hashes. It also hashes its trainer's
-ID, so a copy cannot be opened. Equal commitments are allowed, or a copy ordered first would lock out the original.
+ID, so a copy cannot be opened. Duplicates are accepted: otherwise a copy that arrived first would block the original.
 A *declaration* is a trainer's revocable statement of how many examples it has for the task's purpose.
 """
 

@@ -1,8 +1,9 @@
-"""A member's side of masked updates with 16 bits: the scale that its group shares, and its part of the range.
+"""Scale, round and mask a member's update for secure aggregation with 16 bits per value instead of 32.
 
-Masks cancel only if all members scale their values by the same power of two, whose exponent is the "shift". Each member
-derives it from committed files, so no messages are needed. A member uses at most its share of the 16-bit range, so the
-group's sum never wraps around.
+Masks cancel only if all members of a group divide a tensor's quantised values by the same power of two, whose exponent
+is the "shift". Each member derives it from how far the last committed round moved that tensor, so no messages are
+needed. A member uses only its share of the 16-bit range, in proportion to its examples, so the sum never wraps around.
+`f` is the task's number of fraction bits, and `bound` its largest magnitude of a quantised value.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ def last_changes(
     if state is None:
         changes = [distance / float(server["learning_rate"]) for distance in moved]
     else:
-        # v weights the newest squared update by only 1 - beta_2, but the range must hold twice that update.
+        # v averages squared updates, the newest with weight 1 - beta_2. The factor makes room for twice that update.
         factor = max(1.0, 2 / HEADROOM / sqrt(1 - float(server.get("beta_2", 0))))
         changes = [factor * sqrt(square) for square in _largest(_slices(state, layout, "F64", from_end=2), layout)]
     averaged = set(server.get("statistics", ()))  # Running statistics move by the plain mean under every step.
@@ -68,9 +69,10 @@ def last_changes(
 
 
 def shared_shifts(changes: Sequence[float], f: int, bound: int) -> tuple[int, ...]:
-    """Return each tensor's shift: the smallest at which `HEADROOM` times its change, or else the bound, is in range.
+    """Return each tensor's smallest shift at which `HEADROOM` times its change, but at most `bound`, fits 16 bits.
 
-    A change below the median is raised to the median, because the tensor may have barely moved by chance.
+    A change below the median is raised to the median, because the tensor may have barely moved by chance. If no tensor
+    has moved, the range covers `bound`.
     """
     least = median_low([change for change in changes if change] or [bound * 2.0**-f])
     ranges = (ceil(min(max(change, least) * HEADROOM * 2.0**f, bound)) for change in changes)

@@ -1,4 +1,8 @@
-"""The validators' side of secure aggregation: sum a group's masked updates and convert the sum to a mean update."""
+"""The validators' side of secure aggregation: sum a group's masked updates and convert the sum to a mean update.
+
+Each member weights its quantised update by its examples, divides it by 2^shift so that the group's sum fits the integer
+type, and adds masks that cancel in that sum. If they do not cancel, the sum is random, and is rejected if too large.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +42,7 @@ class Group:
         self.num_examples = sum(num_examples)
         self._bound = bound
         self._shift = scale_shift(self.num_examples, bound)
-        # |S| * 2^(shift + 1) <= 2 * Q * N + members * 2^shift is the most that honest members reach, with rounding.
+        # Honest members reach at most bound * examples / 2^shift, plus 1/2 each from rounding. `_most` is that limit.
         most = 2 * bound * self.num_examples + (len(num_examples) << self._shift)
         self._most = most >> (self._shift + 1)
 
@@ -74,7 +78,7 @@ class NarrowGroup:
 
     def __init__(self, shifts: Sequence[npt.NDArray[np.int16]], layout: Layout, bound: int) -> None:
         self._shifts = np.clip(shifts[0], 0, MAX_NARROW_SHIFT).astype(np.int32)
-        self._is_agreed = all(np.array_equal(own, self._shifts) for own in shifts)
+        self._is_agreed = all(np.array_equal(own, self._shifts) for own in shifts)  # False if one is out of range
         self._most = np.minimum(NARROW_RANGE, bound >> self._shifts)
         self._edges = np.array(layout.offsets)
 

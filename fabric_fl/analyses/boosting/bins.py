@@ -23,8 +23,8 @@ class Feature:
 
     Attributes:
         level: For a category, the index of the indicated level.
-        cells: For a numeric column, the index of the cell of its initial histogram at which each bin ends. The last bin
-            has no entry.
+        cells: For a numeric column, the cell at which each bin but the last ends. Cells are the 64 equally wide ranges
+            in which the column was counted before the task. Columns store integers: the value times 10^decimals.
     """
 
     column: Column

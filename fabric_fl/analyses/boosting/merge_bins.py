@@ -10,6 +10,9 @@ from fabric_fl.analyses.encoding import Integers
 def merge_small_bins(histograms: Integers, least: int) -> Integers:
     """Merge neighbouring bins until each has enough records, and put each merged sum in the bin nearest its mean.
 
+    That mean is the mean bin index of the merged records; their other bins become 0. Leftover records at the end join
+    the last merged bin. If a histogram has fewer than `least` records in all, they all go into bin 0.
+
     Args:
         histograms: Sums per bin, `[…, bins, sums]`, where the third sum is the bin's number of records.
         least: Minimum number of records in a bin that is not empty.

@@ -1,8 +1,8 @@
 """Federated gradient-boosted trees: each round sums the organisations' histograms and grows one level of a tree.
 
-The model begins with the trees so far, which every organisation writes identically: the number of levels, the splits
-and leaves of each tree, and each feature's gain. The histograms of the newest level follow. That level's splits are a
-pure function of the model, so the last level need not be sent.
+The committed model is the mean of the organisations' updates. Each update starts with an identical copy of the trees so
+far, so that they survive the averaging, and continues with the organisation's histograms for the next level. Any member
+derives that level's splits from the summed histograms, so the final level's splits are never stored in a model.
 
 References:
     Chen and Guestrin 2016, XGBoost: a split's gain and a leaf's value, from sums of gradients and Hessians.
@@ -111,10 +111,7 @@ class Trees(Study):
     can_count_flow = True
 
     def _read(self, options: Options) -> None:
-        """Read the boosting options: number of trees, depth, learning rate, penalty, bins, columns and `strict`.
-
-        With `strict`, similar records are replaced by their group's mean, so that no sum can reveal a single record.
-        """
+        """Read the boosting options. With `strict`, similar records will be replaced by their group's mean."""
         self.trees = options.whole("trees", 50, 1, 1000)
         self.depth = options.whole("depth", 2, 1, 8)
         self.rate = options.number("rate", 0.3, 1e-4, 1)
@@ -189,11 +186,7 @@ class Trees(Study):
 
     @property
     def secrets(self) -> int:
-        """Return how many secret random bytes an organisation needs to encode its histograms and counts for one round.
-
-        Each sum is sent as base-256 digits, and the bytes are random carries between neighbouring digits. They leave
-        its value unchanged, but keep the summed digits from revealing how it is divided among the organisations.
-        """
+        """Return how many secret random bytes an organisation needs per round, for the carries that `digits` adds."""
         return self._own_totals_count * (self.width - 1)
 
     @cached_property

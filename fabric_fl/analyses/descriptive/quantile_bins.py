@@ -45,7 +45,7 @@ def next_ends(ends: Sequence[int], people: Sequence[int]) -> list[int]:
     for part in range(1, count):
         cell = bisect_left(below, -(-part * below[-1] // count)) - 1
         inside, width = part * below[-1] - count * below[cell], ends[cell + 1] - ends[cell]
-        inner.append(ends[cell] - (-inside * width // (count * people[cell])))
+        inner.append(ends[cell] - (-inside * width // (count * people[cell])))  # interpolated, and rounded up
     frequent = (value - 1 for value, following in pairwise(inner) if value == following)
     outer = ends[bisect_left(below, 1) - 1], ends[bisect_left(below, below[-1])]
     return sorted({ends[0], *outer, *inner, *frequent, ends[-1]})

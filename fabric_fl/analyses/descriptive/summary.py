@@ -128,7 +128,8 @@ class Description(MultiRoundStudy):
         cells_fine = iter((cells.enough(least) | (cells.sizes == 0)).tolist())
         together = np.ones((len(self.columns), len(self.columns)), np.bool_)
         for first, second in self._column_index_pairs:
-            # Subtracting a pair's sums from one column's sums must not isolate a few records.
+            # A pair's sums cover the records with both values. Subtracting them from the sums of `one` isolates the
+            # records that lack only `other`, so these must be none or enough. A mean-filled column lacks no values.
             for one, other in ((first, second), (second, first)):
                 cell = next(cells_fine)
                 if not (filled[other] or (fine[other] if filled[one] else cell)):

@@ -1,4 +1,4 @@
-"""The kinds of the tasks before and after a task on tables: the initial counts, and the benefit.
+"""The `ModelKind` classes (fixed task settings and trainer) of the one-round tasks before and after a task on tables.
 
 Commands that only list tasks load this module, so each method imports what it needs itself.
 """
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 class TotalsKind(ModelKind):
     """A kind in which every organisation sends totals over its table, instead of training."""
 
-    everybody = True
-    continues = False
+    everybody = True  # All trainers take part in each round.
+    continues = False  # No other task may start from this task's model.
 
     def trainers(self) -> Sequence[type[Trainer]]:
         from fabric_fl.learning.numpy_trainer import NumpyTrainer  # It holds the table, and needs no TensorFlow.
@@ -32,7 +32,7 @@ class TotalsKind(ModelKind):
 
 
 class CountsKind(TotalsKind):
-    """The initial counts: a histogram of each column."""
+    """The task before the main task, which sums a histogram of each column over all organisations (initial counts)."""
 
     task: Mapping[str, Any] = {
         **SUMS,
@@ -51,7 +51,7 @@ class CountsKind(TotalsKind):
 
 
 class BenefitKind(TotalsKind):
-    """The benefit: the held-out errors of the common model and of each organisation's own."""
+    """The task after training, which sums the held-out errors of the federated model and of locally trained ones."""
 
     task: Mapping[str, Any] = {**MASKED_SUMS, "rounds": 1, "budget": 0}
     holds_out = False

@@ -1,4 +1,4 @@
-"""Send an organisation's held-out errors to the benefit task as exact totals, and report the combined ones."""
+"""The trainer and report of the benefit task, which compares a federated model with locally trained models."""
 
 from __future__ import annotations
 
@@ -23,8 +23,7 @@ from fabric_fl.tabular.benefit.task import BITS, WIDTH, saved_sums
 class BenefitTrainer:
     """A trainer whose update carries the organisation's sums of held-out prediction errors; it trains nothing.
 
-    It serves the follow-up task that compares the federated model with local ones. The function `prepare` must have
-    saved the sums.
+    `fabric_fl.tabular.benefit.task.prepare` must have saved the sums.
 
     Args:
         trainer: The organisation's usual trainer, which is ignored.
@@ -45,8 +44,8 @@ class BenefitTrainer:
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Return a model update that carries sums of prediction errors to secure aggregation; nothing is trained.
 
-        The sums are those of the federated and the local model on this organisation's held-out records, as `prepare`
-        saved them.
+        Each sum is split into base-256 digits, which averaging preserves exactly; `secret` randomises them but not
+        the sum. They are negated, because aggregation subtracts the mean update from the all-zero model.
         """
         totals = encoding.steps(np.array(saved_sums(self._private, task), np.float64), BITS)
         secret = secret_bytes(self._private, seed, (WIDTH - 1) * len(totals)).reshape(len(totals), -1)

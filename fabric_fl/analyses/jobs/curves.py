@@ -15,7 +15,8 @@ from fl_chaincode.records import Task
 def take_part_in_curves(member: OrganisationContext, task: Task, choices: RunOptions) -> None:
     """Run the organisation's job for the companion task that computes an analysis's survival curves, if any.
 
-    The job stops waiting if the other organisations do not join in time. An error is reported as a notice.
+    `task` is the finished main analysis. If its plan asks for curves, the first organisation to get here creates their
+    task. The job stops waiting if the others do not join in time. An error is reported as a notice.
     """
     try:
         curves = member.outage.call_with_retry(partial(curves_task, member.ledger, member.store, task), choices.stop)

@@ -1,6 +1,7 @@
 """Select an organisation's records for an analysis, and warn of what the totals could disclose about these people.
 
-The organisation sees the warnings in the preview and before it joins. This module stores and sends no results.
+Subtracting the totals of two analyses that differ in only a few patients exposes those patients. So the records are
+compared with the organisation's private history of earlier analyses (`DifferencingGuard`). Nothing is sent from here.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.tabular.local_table import OwnTable
 
 WAIT = "wait"
-"""The value of the `corrections` option that keeps the last analysis's values until enough have been corrected."""
+"""With `--corrections wait`, edited cells keep their earlier values until enough patients are edited in that column."""
 _MAX_RARE_NEWCOMERS = 2  # Warn if at most this many new patients share a level.
 
 
@@ -51,7 +52,7 @@ class SelectedRecords:
         unique_patients: Number of patients with a unique combination of levels.
         corrected: Number of values edited since an earlier analysis, whose records are excluded for that reason.
         notices: Notices for the organisation to read before it joins, a sentence or two each.
-        has_begun: Whether an earlier version, which kept no hashes, has already sent totals for this analysis.
+        has_begun: Whether this analysis began under an older release, which saved no hashes of single records.
         patients: The patient population of these records, and the earlier populations that they are checked against.
         flow: Numbers of analysed and excluded people, with reasons; None if the analysis does not count them.
     """

@@ -60,10 +60,10 @@ def check_model(
         model: A committed model of the task.
         data: A file or a DataFrame, with the columns that the model reads, and the outcome.
         reading: Options for reading this table.
-        usual: The reading options of the organisation's other tables, which apply to matching headers.
+        usual: The options with which the organisation read earlier tables. They fill gaps in `reading`.
 
     Returns:
-        The validation result, and notes for the table's owner.
+        The validation result, and notes for the table's owner, such as how many incomplete records were excluded.
 
     Raises:
         DataError: The task's outcome is not yes or no, or the table does not fit the task.
@@ -104,16 +104,10 @@ def check_model(
 def check_file(
     task: TrainingTask, model: bytes, data: Path, reading: ReadingOptions | None = None
 ) -> tuple[ValidationResult, tuple[str, ...]]:
-    """Validate a serialised model on a table file with `check_model`. The arguments suit a separate process.
+    """Decode a committed model's bytes, and return the result of `check_model` for the table file `data`.
 
-    Args:
-        task: The model's task, which has the schema.
-        model: A committed model's bytes.
-        data: Path of the table.
-        reading: Options for reading the table.
-
-    Raises:
-        As `check_model`.
+    The web interface calls this in a subprocess with limits on time and memory, so it passes the model as bytes and
+    the table as a path. The other arguments and the errors are those of `check_model`.
     """
     blob = decode(model)
     assert isinstance(blob, ModelBlob)
@@ -123,6 +117,7 @@ def check_file(
 def _read_wanted_columns(
     whole: Schema, wanted: Schema, data: Any, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> Table:
+    """Read the columns of `wanted`, ignoring reading options for the other columns of the task's schema, `whole`."""
     others = {column.name for column in whole.file_columns} - {column.name for column in wanted.columns}
     reading, usual = (None if given is None else given.without(others) for given in (reading, usual))
     return read_new_records(data, wanted, with_earlier_options(data, wanted, reading, usual))[0]

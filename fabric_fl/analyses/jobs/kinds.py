@@ -1,4 +1,7 @@
-"""Derive each analysis's `ModelKind` from its class: its trainer, fixed task settings, predictions and exports."""
+"""Build the `ModelKind` of each analysis: the object that gives a task its trainer, settings, results and exports.
+
+An analysis runs like federated training, but its updates hold totals over records, which a `Study` subclass computes.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ _ITERATED: Mapping[str, Any] = {
     "scoring": {"rule": "standing"},  # so that the metric `step` is published
     "stop": {"metric": "step", "direction": "min", "target": 10, "patience": None, "min_delta": 0},
 }
-"""The task fields of an iterative analysis, which ends once a step is at most 0.00001 standard errors."""
+"""The task fields of an iterative analysis. It ends at a step of at most 10 millionths of a standard error."""
 
 
 def _take_part_in_curves(member: OrganisationContext, task: Task, options: RunOptions) -> None:
@@ -62,7 +65,7 @@ def _linked_pieces(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]
 
 class _AnalysisKind(TotalsKind):
     holds_out = False
-    counts = 2
+    counts = 2  # The column histograms that precede the task are randomly rounded to multiples of three.
     hooks = AnalysisHooks(
         analysis=analysis_of,
         options=new_study,
@@ -106,10 +109,10 @@ class PredictingKind(StudyKind):
 
 
 class TreesKind(PredictingKind):
-    """Boosted trees, which are scored on held-out records like a network."""
+    """Boosted trees, which are scored on held-out records like a neural network."""
 
     holds_out = True
-    counts = 1
+    counts = 1  # The column histograms that precede the task are not rounded, but report small counts as 0.
     exports = FILE_EXPORT | XGBOOST_EXPORT
 
 

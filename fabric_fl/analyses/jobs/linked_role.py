@@ -1,6 +1,8 @@
 """Run one party of a linked regression: exchange the protocol's messages, and publish the result.
 
-The party also posts its digests on the ledger.
+In a linked regression, organisations hold different columns about the same people. In each step (exchange), a party
+posts its messages' digests on the ledger, and the others fetch the messages from its blob store. Most messages have two
+authors, whose digests must agree. If they differ, the round is disputed, and the validators vote to abort it.
 
 `fabric_fl.analyses.linked` defines the messages. They follow from the masking key and the table, so a process that was
 killed starts again, sends the same messages, and catches up with the other parties.
@@ -44,7 +46,7 @@ _MESSAGE_TIMEOUT_S = 10.0
 _POLL_INTERVAL_S = 0.02
 _READ_S = 5.0
 """How long messages are kept after a task has ended without a result, so that slower parties can find out why."""
-_MAX_DISPUTES = 2
+_MAX_DISPUTES = 2  # From this round on, a dispute cancels the task instead of aborting the round.
 
 
 class LinkedRole:
@@ -62,7 +64,7 @@ class LinkedRole:
     def __init__(self, participation: JobContext, masked: MaskedRole) -> None:
         self._part = participation
         self._masked = masked
-        self._read: tuple[HolderInput | None] | None = None
+        self._read: tuple[HolderInput | None] | None = None  # None until read; (None,) if this party holds no columns
         self._round = 0
         self._steps: Steps | None = None
         self._exchange: Exchange | None = None
@@ -241,10 +243,7 @@ class LinkedRole:
         part.done("journaled", round_.number)
 
     def _publish_update(self, round_: Round) -> None:
-        """Publish the digest of this party's update on the ledger, and move the update to the blob store.
-
-        The update must already be saved in the local journal, which survives a restart.
-        """
+        """Publish the digest of the update in this party's journal on the ledger, and move the update to its store."""
         part = self._part
         entry = part.journal.update(round_.number)
         assert entry is not None  # written just before, or by an earlier process

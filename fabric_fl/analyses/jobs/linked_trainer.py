@@ -1,6 +1,7 @@
 """Supply an organisation's columns to a linked regression, and build its initial model and report.
 
-The trainer adapter also serves an organisation that contributes no columns and only computes.
+In a linked regression, four organisations compute on secret shares of different columns about the same people, who are
+matched by identifying fields (linkage keys). Some of the four may hold no columns, and only help to compute.
 """
 
 from __future__ import annotations

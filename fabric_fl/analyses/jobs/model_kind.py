@@ -165,7 +165,7 @@ def review_design(model: Mapping[str, Any], terms: DataSpec, place: Field) -> It
 def has_planned_options(task: Task, options: Mapping[str, Any], terms: DataSpec) -> bool:
     """Return whether a task's analysis has the `options` that were planned for it.
 
-    Both are compared with their defaults filled in, and without the version `v` and the flag for counting people.
+    Both are compared with their defaults filled in.
     """
     planned = requested_study(task.model.kind, options, terms, len(task.trainers)).fields
     computed = read_study(task.model.kind, task.model.architecture, terms).fields
@@ -173,10 +173,7 @@ def has_planned_options(task: Task, options: Mapping[str, Any], terms: DataSpec)
 
 
 def _without_version(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an analysis's options without the two that are ignored when it is compared with its plan.
-
-    These are the version number `v`, and the flag for counting available, excluded and analysed people.
-    """
+    """Return the options without the version number `v` and the flag for counting excluded and analysed people."""
     return {name: value for name, value in fields.items() if name not in ("v", FLOW)}
 
 

@@ -1,7 +1,4 @@
-"""The trainer for statistical analyses, which sends totals over an organisation's table in place of model weights.
-
-The totals are encoded as digits that add exactly.
-"""
+"""The trainer for statistical analyses, which sends totals over an organisation's table in place of model weights."""
 
 from __future__ import annotations
 

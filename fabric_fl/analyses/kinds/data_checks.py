@@ -17,8 +17,8 @@ from fabric_fl.data.table import Table
 
 _DESIGN = "FL-DATA-DESIGN"
 """Your answer to a question about your table shows that the table would distort this analysis."""
-_UNLIKELY = 0.001
-_EXPECTED = 10
+_UNLIKELY = 0.001  # Below this probability, chance does not explain a table without any outcome.
+_EXPECTED = 10  # A level without any outcome is suspicious if this many were expected in it.
 
 
 def several_rows(table: Table) -> Iterator[Question]:
@@ -35,8 +35,10 @@ def several_rows(table: Table) -> Iterator[Question]:
 def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterator[Question]:
     """Yield questions for a table's owner if the yes-no outcome never occurs in the table, or in one category.
 
-    If the combined counts show outcomes elsewhere, a table without any raises a question only if that is unlikely to be
-    chance. Otherwise, every such table of at least the minimum cell size does, so that no new question arises later.
+    The owner is asked whether the outcome was recorded, or is possible in that category; `require_acceptable` checks
+    the answer. A table below the minimum cell size is not asked whether it was recorded. Nor is one that could lack the
+    outcome by chance, given the other organisations' risk in `terms.counts`. If that risk is 0 or not yet counted, the
+    question is asked, so that it does not first arise after the organisation has joined.
     """
     target = terms.schema.target
     outcome, known, occurred = capitalised(as_words(target)), table.given(target), table.values[target] == 1

@@ -1,7 +1,4 @@
-"""Choose the sentence that summarises an analysis's result, by the first rule that applies to its estimates.
-
-docs/results.md lists the rules.
-"""
+"""Choose the sentence that summarises an analysis's result, by the first rule of docs/results.md that applies."""
 
 from __future__ import annotations
 
@@ -72,7 +69,7 @@ class Wording:
         findings: The analysis's results as numbers.
         measure: The outcome and effect measure.
         schema: What the columns mean.
-        limit: The p-value below which a difference counts.
+        limit: The significance level: 0.05, or less if the analysis is run repeatedly.
         is_causal: Whether the sentence may name the column in question as the cause.
         predicts: Whether the question is how likely the outcome is for a new person.
     """

@@ -1,6 +1,7 @@
 """Write the result sentences and a warning for Kaplan-Meier curves that are not adjusted for organisation.
 
-Earlier versions computed their curves in this way.
+Such pooled curves come from older tasks, and from tasks with the option `step`. `Steps` are one group's rows of the
+survival table. A life table's rows have "watched": the number of people still followed at the end of the step.
 """
 
 from __future__ import annotations

@@ -21,12 +21,15 @@ from fabric_fl.data.spec import DataSpec
 class Summary(Analysis):
     """Writes the plan, result and methods sentences for summary statistics or a table by group (Table 1)."""
 
-    is_test = False
-    companion = -1
+    is_test = False  # It does not count towards warnings about multiple testing.
+    companion = -1  # In another analysis's draft paper, this table comes before that analysis's table.
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
-        """Return the `Study` class for these options: a Table 1 if `by` is given, otherwise summary statistics."""
+        """Return the `Study` class for these options: a Table 1 if `by` is given, otherwise summary statistics.
+
+        `fields` is None for a new task. Summary statistics without a version `v` get the original implementation.
+        """
         if fields is None:
             return Description
         if fields.get("by") is not None:

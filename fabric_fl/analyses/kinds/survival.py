@@ -25,7 +25,7 @@ class Survival(ComparativeAnalysis):
     """Writes the sentences for a Kaplan-Meier analysis, and selects the `Study` class that computes its curves."""
 
     is_risk = is_timed = True
-    companion = 1
+    companion = 1  # In another analysis's draft paper, this table comes after that analysis's table.
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:

@@ -1,7 +1,8 @@
 """Four-party secure computation (MPC) with replicated secret sharing: each party holds three of four shares.
 
-The code calls a share a part. All arithmetic is on unsigned 64-bit integers modulo 2^64, as in
-numpy. docs/crossing-protocol.md explains why each message reveals nothing to its reader.
+A secret is the sum of four shares ("parts") modulo 2^64. Party i lacks share i and key i, so a mask derived from key i
+hides a message from that party only; such a mask is called a lock. Any two shares are held by the other two parties.
+Both send the message that follows from them, so a cheating party is noticed. docs/crossing-protocol.md has the details.
 
 References:
     Dalskov, Escudero and Keller 2021, Fantastic Four: Honest-Majority Four-Party Secure Computation with Malicious
@@ -215,6 +216,7 @@ class Exchange:
             if self.me in pair:
                 self.expect(full, shape, None if self.me == hidden else reader(pair, full))
                 continue
+            # Each party reads three of the six summands. Masks that it cannot compute hide them, and add up to 0.
             piece = terms(*pair)
             for party in pair:
                 one, other, last = sorted(written for lacking, written in names.items() if party in lacking)
@@ -233,7 +235,8 @@ def product_terms(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
     """Return a function that computes one summand of the matrix product x·yᵀ of two secret-shared arrays.
 
     The function takes the indices of two shares that this party holds, and returns `[rows of x, rows of y]`. The
-    summands of all six pairs of shares add up to the product, which `Exchange.open` reveals.
+    summands of all six pairs of shares add up to the product, which `Exchange.open` reveals. Each pair gives its two
+    cross terms. So that x_i·y_iᵀ counts once, the pair (i, i + 1) adds it, and the pair (0, 3) adds x_3·y_3ᵀ.
     """
 
     def terms(i: int, j: int) -> UInt64:

@@ -1,5 +1,8 @@
 """One party's steps in the secure multi-party computation of a regression, written as a generator without I/O.
 
+Organisations (holders) have different columns about the same people. Four parties match these people by hashed
+identifiers, secret-share their columns (`mpc.py`), and reveal sums of products, from which the regression is fitted.
+
 The caller posts each exchange's messages, waits for the other parties, and sends the replies into the generator. So the
 same code runs in a task and in memory, and replaying the replies after a restart restores its state.
 """
@@ -53,10 +56,11 @@ HASHES, SUMS = 2, 6
 """The numbers of the protocol steps that send hashed identifiers, and that reveal products of parties' columns."""
 
 _BLOCK = 1 << 17  # people per batch of secret-shared sines and cosines
-_HALVES = 64
+_HALVES = 64  # random subsets of people on which the indicator columns are checked
 _MAX_PEOPLE, _MAX_NUMBERS = 1 << 20, 1 << 24
 _REACH, _PERIOD, _ROOM = 64, 32, 12
-_USUAL_STEPS = 8
+"""The largest allowed bound on |x·β|; the Fourier series' first half period; and its margin over that bound."""
+_USUAL_STEPS = 8  # for the progress text only
 
 Steps = Generator[Exchange, Received, "Outcome"]
 
@@ -167,7 +171,7 @@ class Party:
         self._input = None if holder_input is None else holder_input.ordered(key.private, party_round.opened)
         self._numbers = count(1)
         self._keys: dict[int, bytes] = {}
-        self._first = party_round.names.index(plan.owners[-1])
+        self._first = party_round.names.index(plan.owners[-1])  # the target's holder; other holders are `_following`
         self._following = tuple(
             party for party in PARTIES if party_round.names[party] in plan.owners and party != self._first
         )
@@ -267,7 +271,7 @@ class Party:
         """
         exchange, rules = self._new_exchange("comparing names"), self._plan.rules
         lists: dict[str, UInt64] = {}
-        for key in PARTIES:
+        for key in PARTIES:  # A key's three holders each send its hash, which shows whether they got the same key.
             name = "held{}.{}{}{}".format(key, *others(key))
             if key == self._me:
                 exchange.expect(name)
@@ -402,7 +406,12 @@ class Party:
     def _check_indicators(
         self, digests: Sequence[str], own: Mapping[int, Parts]
     ) -> Generator[Exchange, Received, None]:
-        """Check on secret shares that indicator columns hold only 0 and 1, and do not single out a few people."""
+        """Check on secret shares that indicator columns hold only 0 and 1, and do not single out a few people.
+
+        For a column z, Σ z·(z - 1) must be 0 over each of 64 random halves of the people: in one sum, forged values
+        could cancel modulo 2^64. The halves follow from the columns' message `digests`, so no holder can foresee them.
+        The holder does not see the sums, which could reveal who was linked.
+        """
         exchange = self._new_exchange(f"{self._people:,} people in common")
         numbers = stream(hashed("fl/cross/halves/v1", *digests), "halves", (self._people,))
         halves = (numbers >> np.arange(_HALVES, dtype=np.uint64)[:, np.newaxis]) & np.uint64(1)
@@ -482,7 +491,11 @@ class Party:
     def _curve(
         self, beta: Float64, products: Products, inputs: Parts, progress: str, *, weighed: bool
     ) -> Generator[Exchange, Received, Parts]:
-        """Return secret shares of each person's predicted probability minus ½, or of its derivative if `weighed`."""
+        """Return secret shares of each person's predicted probability minus ½, or of its derivative if `weighed`.
+
+        The logistic function is evaluated as a Fourier series (`sigmoid.py`), which is periodic and so holds only for a
+        limited x·β. If the holders' bounds on |x·β| are too large for the period, the step is redone with a longer one.
+        """
         name, bits = ("w", products.points[1]) if weighed else ("mu", products.points[0])
         while True:
             exchange = self._new_exchange(progress)

@@ -1,9 +1,7 @@
 """Privacy-preserving record linkage: find the same people in two tables by keyed hashes of their identifiers.
 
-Two parties other than the tables' holders compare the hashes.
-
-The matching parties lack the key, so they cannot test guesses. Identifiers are normalised before they are hashed, so
-that Müller, MUELLER and Muller match.
+Two parties other than the tables' holders compare the hashes. They lack the hash key, so they cannot test guesses.
+Identifiers are normalised before they are hashed, so that Müller, MUELLER and Muller match.
 """
 
 from __future__ import annotations

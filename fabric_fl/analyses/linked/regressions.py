@@ -47,10 +47,7 @@ def people_for(columns: int) -> int:
 
 
 def columns_with(people: int) -> int:
-    """Return how many columns one organisation may contribute to a linked regression on this many people.
-
-    With too many columns, the organisation could solve the revealed sums of products for individuals' values.
-    """
+    """Return how many columns one organisation may contribute with this many linked people; see `people_for`."""
     columns = 0
     while people_for(columns + 1) <= people:
         columns += 1
@@ -94,10 +91,7 @@ class Products:
 
     @property
     def people(self) -> int:
-        """Return the number of people whom record linkage found in all organisations' tables.
-
-        The number is the first entry of Σ x·xᵀ, because the first element of each x is the constant 1.
-        """
+        """Return the number of linked people. It is the first entry of Σ x·xᵀ, because each x starts with 1."""
         return int(self.numbers[0, 0])
 
     @property

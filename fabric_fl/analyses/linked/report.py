@@ -1,6 +1,8 @@
 """Compute the coefficients and results table of a linked regression from its published sums.
 
-The table also names the organisation that holds each column.
+In a linked regression, organisations hold different columns about the same people. With x a person's columns and μ
+their predicted risk, the model holds "sums" = Σ x·xᵀ. A logistic one adds "slope" = Σ x·(μ - ½) and the information
+matrix "weight", both at the coefficients "beta" (float64 bit patterns). `fit_of` takes one last Newton step from there.
 """
 
 from __future__ import annotations

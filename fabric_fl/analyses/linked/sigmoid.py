@@ -1,8 +1,9 @@
 """The logistic function as a Fourier series, for evaluation on secret shares.
 
-The angle is split into two summands, each known to one pair of parties. Because sin(a + b) = sin a · cos b + cos a ·
-sin b, one sum of products gives the function. Each float64 operation is rounded separately, so all parties get the same
-bits on every system.
+Secret shares can be added and multiplied, but not exponentiated. So a person's linear predictor is scaled to an angle,
+and split into two random-looking summands a and b, each known to one pair of the four parties. Each pair computes its
+sines and cosines locally. Because sin(a + b) = sin a · cos b + cos a · sin b, one secure sum of products then gives the
+series. Each float64 operation is rounded separately, so both parties of a pair get the same bits on every system.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ DIGITS = 50
 """The precision of `decimal`, which replaces `math` because its last bit differs between systems."""
 
 _PI = Decimal("3.14159265358979323846264338327950288419716939937510582097494459230781640628620899862803482534211706798")
-_LEAST = {False: Decimal("1e-7"), True: Decimal("1e-6")}
+_LEAST = {False: Decimal("1e-7"), True: Decimal("1e-6")}  # By `slope`: the series ends at a coefficient below this.
 _TURN = 48  # Angles are in units of 2^-48 of a full turn.
 _MASK = np.uint64((1 << _TURN) - 1)
 

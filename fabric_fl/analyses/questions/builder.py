@@ -1,6 +1,9 @@
 """Build a schema, an analysis plan and a task file from an analyst's table and research question.
 
-The program guesses what it can and asks for the rest. The web interface and `fabric-fl task draft --ask` both use it.
+The web interface and `fabric-fl task draft --ask` call `understand` with the answers so far. It guesses what it can and
+lists the open questions; once none is left, `task_file` writes the task. A research question asks whether an exposure
+affects the time to the outcome (`SOON`) or the outcome itself (`OFTEN`), what is associated with the outcome (`ALONG`),
+for a prediction (`NEXT`), or for a description of the people (`WHO`).
 """
 
 from __future__ import annotations

@@ -17,11 +17,14 @@ from fabric_fl.tasks.taskgroup import CURVES, curves_id, name_of
 from fl_chaincode.records import CANCELLED, RUNNING, Task
 
 _AGREED = ("trainers", "validators", "q", "data", "max_examples", "quantisation")
-"""The fields that each organisation compares before it joins. The analysis itself is compared with the plan."""
+"""The fields that must match if another organisation created the task first. `tabular.plan_check` checks the model."""
 
 
 def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
     """Return the task for a plan's survival curves, creating it if necessary; None if no curves are due.
+
+    Curves are due if `task` is a main task whose plan asks for them, and it has ended with a committed model
+    (`head.j` > 0) without being cancelled.
 
     Args:
         ledger: The ledger, with the organisation's identity.

@@ -67,7 +67,7 @@ class QuestionForm:
         kinds: By column, what it is: yes-no, number, category or date.
         ranges: By column, the lowest and highest plausible value.
         labels: By column, its name in the question and the result.
-        reading: The options for parsing the table.
+        reading: The options for parsing the table, such as its units and the codes that mean yes and no.
         population: The ID of an earlier analysis's patient population, or `populations.NEW` for a new one.
         patients: What the patients of a new population are called.
         replaces: The ID of the question that this one corrects.

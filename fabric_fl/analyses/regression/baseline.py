@@ -1,7 +1,4 @@
-"""Summarise the records in a regression (baseline characteristics): means, standard deviations and percentages.
-
-They are computed from the totals of the fit.
-"""
+"""Summarise the records in a regression (baseline characteristics): means, standard deviations and percentages."""
 
 from __future__ import annotations
 
@@ -55,7 +52,7 @@ class _ColumnSummary:
         self._why = {place: int(state.why[first + place]) for place in places}
         self._mean = {place: float(state.mean[first + place]) for place in places}
         self._deviation = {place: float(state.deviation[first + place]) for place in places}
-        self._unknown = float(state.unknown[study.table_columns.index(column.name)])  # randomly rounded to base 3
+        self._unknown = float(state.unknown[study.table_columns.index(column.name)])  # rounded count of missing values
         for place in places:
             if study.design.terms.terms[place].factors[0].kind == "missing" and self._why[place] == KEPT:
                 self._unknown = self._mean[place] * state.records
@@ -79,7 +76,8 @@ class _ColumnSummary:
             summary = _SUPPRESSED
             if level in counts:
                 summary = _count_and_percent(counts[level], records)
-            elif self._why[places[level]] == BASE if level in places else counts:  # two levels share one predictor
+            # The remaining records have the largest level (`BASE`), or the one of two levels that has no predictor.
+            elif self._why[places[level]] == BASE if level in places else counts:
                 summary = _count_and_percent(rest, records)
             if not (levels(self._column) == 2 and level_name(self._column, level) == "no"):
                 yield f"{name}: {level_name(self._column, level)}", summary

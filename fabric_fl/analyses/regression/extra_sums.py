@@ -1,6 +1,7 @@
 """Define the further totals that a regression collects for adjusted risks, survival curves, predictions and tests.
 
-Regressions collect them alongside the fit, from version 4 on.
+Regressions of version 4 and later send them alongside the sums that fit the coefficients, one stage per round, because
+each stage depends on the combined totals of earlier ones (`known`). The last two stages need the final coefficients.
 """
 
 from __future__ import annotations
@@ -123,7 +124,7 @@ class Additions:
     @property
     def unit(self) -> float:
         """Return the mean exposure time per record in a Poisson regression; 1 if there is no time column."""
-        return self.state.squares / self.state.records
+        return self.state.squares / self.state.records  # Except in linear regressions, `squares` is the total time.
 
     @property
     def risks(self) -> Risks | None:

@@ -82,6 +82,7 @@ def fit_of(study: SharedRegression, model: Model) -> Fit:
         )
     sums_, rows = study.likelihood_sums(state, combined), study.rows(state)
     inverse, errors = study.errors(state, sums_, rows)
+    # The final round's sums for robust errors, dispersion, the link test and diagnostics follow the likelihood sums.
     numbers, robust = Reader(encoding.from_steps(combined[study.likelihood_count :], BITS)), study.is_robust(state)
     robust_squares, (pearson, intercept_sum) = numbers.take(len(rows)), numbers.take(2).tolist()
     checks = Checks(robust_squares, pearson, intercept_sum, numbers.take(study.columns + 2))
@@ -118,7 +119,7 @@ def fit_of(study: SharedRegression, model: Model) -> Fit:
         state=state,
         rows=rows,
         values=forms @ state.beta,
-        errors=errors * np.sqrt(robust_squares) if robust else errors,
+        errors=errors * np.sqrt(robust_squares) if robust else errors,  # The squares are in model-based variances.
         covariance=covariance,
         why=why,
         rank=rank,

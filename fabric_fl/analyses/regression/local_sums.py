@@ -1,7 +1,5 @@
 """Compute one organisation's score and information matrix for a regression step, with its own intercept fitted.
 
-The intercept is profiled out of these sums.
-
 Patients of different hospitals die at different rates for many reasons. So in each round, each organisation finds the
 intercept that fits its records best at the current coefficients, and does not publish it. That makes Σ (y - μ) = 0.
 With the weights w, and x̃ = x - Σ w·x / Σ w, the information is A = Σ w·x̃·x̃ᵀ and the score g = Σ x̃·(y - μ). They

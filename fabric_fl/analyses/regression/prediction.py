@@ -1,8 +1,9 @@
 """Find one intercept for all organisations so that a regression can predict, and measure its AUC and calibration.
 
-Each organisation has its own intercept in the fit. The calculator needs one for all: the intercept with which as many
-outcomes are predicted as occurred. The range of predictions and the calibration are those of the calculator. The AUC
-compares only people of the same organisation, so it measures the columns and not the organisations.
+Each organisation has its own intercept in the fit. The web calculator that predicts a new person's risk needs
+one for all: the intercept with which as many outcomes are predicted as occurred. The range of predictions and the
+calibration use that intercept too. The AUC compares only people of the same organisation, so that differences between
+organisations do not inflate it.
 
 References:
     DeLong, DeLong and Clarke-Pearson 1988, and Obuchowski 1997 for several records of a patient: the AUC's variance.
@@ -28,7 +29,7 @@ from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags, small
 from fabric_fl.data.random_rounding import KeyedUniform, round_series
 from fabric_fl.tabular.distributions import quantile, wilson
 
-_INTERCEPTS, _CELLS, _RANGES = 17, 80, 10
+_INTERCEPTS, _CELLS, _RANGES = 17, 80, 10  # numbers of trial intercepts, histogram bins and calibration groups
 _HUNDREDTHS = 100
 _TENTHS = 10
 

@@ -1,7 +1,8 @@
 """The robust (sandwich) covariance matrix of a regression's coefficients, which joint tests need.
 
-With A⁻¹ = L·Lᵀ, an organisation adds the squares of each patient's Lᵀ·u, where u is the patient's score.
-The unit is such that a record adds about 1 to the diagonal if the model holds, and the sums are whole numbers.
+The covariance is A⁻¹·(Σ u·uᵀ)·A⁻¹, where A is the information matrix and u a patient's score. An organisation rounds
+its part of the middle sum to whole numbers, to reveal less. To stay precise, it first multiplies u by Lᵀ, where
+A⁻¹ = L·Lᵀ, and scales it so that a record adds about 1 to the diagonal. `robust_covariance` undoes both steps.
 
 References:
     White 1980; Liang and Zeger 1986; Lin and Wei 1989.
@@ -45,6 +46,7 @@ def _units(family: str, state: NewtonState) -> float:
     """Return the factor that scales the sandwich estimator's score products before they are rounded to integers."""
     if family != LINEAR:
         return state.records
+    # The divisor is the residual sum of squares: -2 times `log_likelihood`, minus what the last Newton step removed.
     return state.records**2 / max(-2 * state.log_likelihood - state.step_length**2, 1e-9 * state.records)
 
 

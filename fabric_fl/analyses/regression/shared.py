@@ -1,7 +1,5 @@
 """The base class of federated regressions: it reads the options, and decodes the fit's state and combined totals.
 
-It needs no records.
-
 All organisations derive the same state from the committed model (`newton.py`). The rounds reveal counts first, then the
 sums for Newton's method, and finally diagnostics.
 """
@@ -150,10 +148,7 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def stages(self) -> Stages:
-        """Return the schedule of the sums for standardised risks, survival curves and tests: empty in this base class.
-
-        Subclasses override this.
-        """
+        """Return the schedule of the sums for standardised risks, curves and tests: empty in this base class."""
         return Stages()
 
     def known(self, model: Model | None) -> Known:
@@ -274,6 +269,7 @@ class SharedRegression(MultiRoundStudy):
 
         The extra totals for risks, curves and tests are not included; see `stages`.
         """
+        # `_after_counts` decodes the first round's totals, and `fit.fit_of` the last round's checks.
         first = 4 + 2 * len(self.table_columns) + 2 + self.design.groups + 4 * len(self.design.indicators)
         checks = (
             len(self.rows(self._initial_newton_state))
@@ -306,6 +302,7 @@ class SharedRegression(MultiRoundStudy):
         """
         shared_state, combined = self.unpack_model(model)
         state, combined = self._initial_newton_state.read(shared_state), combined[: self.max_fit_totals]
+        # After convergence, all organisations repeat the same combined totals, so their sum must be divided back.
         again = {CHECKS: self.likelihood_count, AGAIN: len(combined)}.get(int(state.phase), 0)
         combined[:again] = self.per_organisation(combined[:again])
         return state, combined

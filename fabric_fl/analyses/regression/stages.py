@@ -40,8 +40,6 @@ class Stages:
     def known(self, shared_state: Float64, combined: encoding.Integers) -> Known:
         """Decode, by name, all the sums over organisations that a committed model has collected so far.
 
-        They are collected in stages, one stage per federated round.
-
         Args:
             shared_state: The part of the model that repeats the sums of earlier stages, `length` numbers.
             combined: The fixed-point sums of the model's own round, `max_totals` numbers.
@@ -82,8 +80,6 @@ class Stages:
 
     def own(self, known: Known, totals: Mapping[str, npt.ArrayLike]) -> encoding.Integers:
         """Encode an organisation's totals (sums over its records) for the next stage as fixed-point integers.
-
-        A stage is a set of totals that are summed in the same round, and that may depend on earlier stages.
 
         Args:
             known: The combined totals of the finished stages, by name.

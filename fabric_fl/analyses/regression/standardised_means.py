@@ -1,6 +1,6 @@
 """Compute a linear regression's adjusted means: the mean prediction if everyone had been in each group.
 
-These standardised means need no further totals.
+The model is linear, so these standardised means follow from the coefficients and the predictors' means only.
 """
 
 from __future__ import annotations

@@ -1,12 +1,10 @@
 """Count the people in each group, round the counts, and decide whether a group is large enough to be published.
 
-This is the minimum cell size rule of statistical disclosure control.
+With a minimum cell size (the schema's `least`) of 10, each group that a predictor defines needs 20 people in all, and 5
+at each of three organisations or 10 at each of two. An organisation in which a predictor is constant reports zero for
+it, because its totals contain nothing about that predictor.
 
-The rule: each group that a predictor defines has 20 patients in all (twice the schema's `least`), and 5 at each of
-three organisations or 10 at each of two. An organisation in which a predictor is constant reports zero for it, because
-its totals contain nothing about that predictor.
-
-The counts are of people, not records, and are randomly rounded to base 3 (`data/random_rounding.py`).
+The counts are of people, not records, and are randomly rounded to multiples of three (`data/random_rounding.py`).
 """
 
 from __future__ import annotations

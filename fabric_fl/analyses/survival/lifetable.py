@@ -1,10 +1,8 @@
 """Life-table (actuarial) survival curves, with time steps that are long enough to hide individual event times.
 
-By default, a step is long enough to have as many events as the schema's minimum cell size.
-
-The first round reveals the number of events in each of 64 time intervals, rounded to base 3. From these, all
-organisations derive the same steps. The second round reveals the events and censored records in each step. A record
-that is censored within a step counts as at risk for half of it.
+The first round reveals the number of events in each of 64 time intervals, rounded to multiples of three. From these,
+all organisations derive the same steps, each with at least the schema's minimum cell size of events. The second round
+reveals the events and censored records in each step. A record censored within a step is at risk for half of it.
 The log-rank test needs no steps: each organisation compares its groups among its own records, at their exact times.
 
 References:
@@ -165,7 +163,7 @@ class LifeTable(GroupedSurvival):
     def length(self) -> int:
         """Return the length of the vector that carries the first round's summed counts into later rounds.
 
-        The vector starts with a flag that says whether the first round has finished.
+        It holds a flag that this round has finished, the number of records, the group sizes, and 64 event counts.
         """
         return 2 + (self.design.groups if self.design else 0) + CELLS
 

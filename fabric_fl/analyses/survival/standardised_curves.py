@@ -5,10 +5,10 @@ curves S and adds n·(1 - S), with the same weight n for all groups. Without oth
 With them, it is the mean of exp(-H·r) over all its people, where r is a person's hazard ratio in the Cox model and H is
 Breslow's baseline of the group, so that the groups' hazards need not be proportional.
 
-An organisation's weight is at most three times its smallest group, and it rounds n·(1 - S) to multiples of three. At
-the time horizon, that would move a small analysis's result by half a standard error. So it rounds these risks and their
-variances to whole numbers, as it does for a yes-or-no outcome (`standardisation.py`). It adds no variances for other
-times.
+An organisation's weight n is its number of people, but at most three times its smallest group. To hide single events,
+it rounds n·(1 - S) to multiples of three. At the horizon, the one time at which the groups' risks are compared, that
+would move a small analysis's result by half a standard error. So it rounds these risks and their variances to whole
+numbers instead. It sends no variances for other times.
 
 References:
     Zhang, Loberiza, Klein and Zhang 2007, direct adjusted survival curves from a stratified Cox model.

@@ -140,7 +140,7 @@ def last_observed(low: int, high: int, counted: Sequence[int] | None) -> int:
 def events_needed(least: int, organisations: int) -> int:
     """Return how large a sum of rounded event counts must be to guarantee at least `least` true events.
 
-    An organisation's rounded count is too high by two at most, and only if it is at least three.
+    Counts are rounded to multiples of three, so each is at most 2 too high, and at most three times the true count.
     """
     return min(least + 2 * organisations, 3 * least)
 

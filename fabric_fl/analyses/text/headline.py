@@ -1,7 +1,4 @@
-"""Return the sentence that summarises the result of an analysis or a trained model, for pages, reports and papers.
-
-It claims no more than the data show.
-"""
+"""Return the sentence that summarises the result of an analysis or a trained model, for pages, reports and papers."""
 
 from __future__ import annotations
 

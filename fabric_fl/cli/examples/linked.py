@@ -19,7 +19,7 @@ from fabric_fl.tasks.resolve import resolve
 
 
 def run_linked(home: Path, notify: Notify, engine: str | None = "devnet") -> tuple[Report, int, list[Pooled]]:
-    """Run the linked analysis with one process for each of the four organisations.
+    """Run the linked analysis with a process each for three organisations with data, and a helper without any.
 
     Args:
         home: Folder for the files and the network.
@@ -56,7 +56,7 @@ def run_linked(home: Path, notify: Notify, engine: str | None = "devnet") -> tup
             for profile, process in processes.items():
                 wait_for_output(profile, process)
         with open_session(next(iter(profiles))) as session:
-            models = CommittedModels(session.ledger, session.reader, task)
+            models = CommittedModels(session.ledger, session.reader, task)  # Model 1 holds the fitted regression.
             report: Report = part_of(task.model.kind, "results")(TrainingTask.from_spec(task), models.read(1))
     notify("the same analysis of the joined table, which only this example has")
     return report, *linked.joined_odds()

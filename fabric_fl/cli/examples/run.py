@@ -37,10 +37,10 @@ Notify = Callable[[str], None]
 Processes = dict[Path, subprocess.Popen[str]]
 """Each organisation's process, by its folder. The process's stderr goes to a log file in the example's folder."""
 
-HOLDOUT = 0.25
-HIDDEN = 8
+HOLDOUT = 0.25  # the share of each organisation's records that is held out
+HIDDEN = 8  # units in the neural network's hidden layer
 _EPOCHS, _BATCH = 2, 16
-BUDGET = 10_000
+BUDGET = 10_000  # the reward budget: tokens with which the task's creator pays trainers and validators
 _NEGLIGIBLE_CHANGE = 0.01  # a difference below this share of the error does not count
 _TIMEOUT_S = 600
 _POLL_S = 0.1
@@ -151,6 +151,7 @@ class RunningExample:
             for session in sessions[: len(sessions) // 2 + 1]:  # a majority issues the budget
                 session.ledger.issue("budget", sponsor.msp_id, BUDGET)
             draft = self._write_and_read_task_file([session.msp_id for session in sessions], kind, plain=plain)
+            # This creates a preliminary task for the column histograms, and returns None until they are complete.
             count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)
             self._notify("each organisation counts its records, then all train together")
             processes = resources.enter_context(self._participant_processes())
@@ -340,15 +341,15 @@ def training_of(example: Example) -> dict[str, Any]:
 
 def _example_task_fields(trade: str, example: Example, members: list[str], kind: str) -> dict[str, Any]:
     """Return the content of an example's task file, for an analysis or for masked training of a neural network."""
-    if example.model:
+    if example.model:  # Only a statistical analysis sets `model`.
         return {"schema": 1, "id": trade, "trainers": members, "data": SCHEMA, "model": dict(example.model)}
     return {
         "schema": 1,
         "id": trade,
         "trainers": members,
         "validators": members,
-        "q": len(members) // 2 + 1,
-        "k": len(members),
+        "q": len(members) // 2 + 1,  # validators that must compute the same result
+        "k": len(members),  # trainers selected in each round
         "min_updates": len(members),
         "rounds": example.rounds,
         "patience_s": 60,
@@ -357,11 +358,11 @@ def _example_task_fields(trade: str, example: Example, members: list[str], kind:
         "data": SCHEMA,
         "training": training_of(example),
         "server": {"step": "fedavg", "learning_rate": "1"},
-        "quantisation": {"f": 24, "bound": 1 << 30},
+        "quantisation": {"f": 24, "bound": 1 << 30},  # Updates are integers, with `f` fractional bits.
         "max_examples": 10_000,
         "scoring": {"rule": "merit", "checking_percent": 20},
         "budget": BUDGET,
-        "horizon_rounds": example.rounds,
+        "horizon_rounds": example.rounds,  # Keep the updates of all rounds.
     }
 
 

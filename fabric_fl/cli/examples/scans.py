@@ -25,7 +25,7 @@ def run_scans(home: Path, notify: Notify, *, plain: bool) -> list[dict[str, Any]
     Args:
         home: Folder for the files and the network.
         notify: Receives progress messages.
-        plain: Whether validators read each update.
+        plain: Whether to train without secure aggregation, so that validators read each update.
 
     Returns:
         A dict for each clinic with its `name`, its number of `scans`, and the accuracy on held-out scans of its own

@@ -11,13 +11,7 @@ if TYPE_CHECKING:
 
 
 def choose_model_number(ledger: FLLedger, task: str, number: int | None) -> int:
-    """Return `number`, or else the best model's number, with a note on stderr if that is not the newest.
-
-    Args:
-        ledger: The contract.
-        task: ID of the task.
-        number: The value of `--number`; None for the best model.
-    """
+    """Return `number`, or else the best model's number, with a note on stderr if that is not the newest."""
     from fabric_fl.reporting.best_model import number_to_use
 
     if number is not None:

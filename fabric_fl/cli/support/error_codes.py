@@ -29,7 +29,7 @@ GAP = "…"
 """Replaces the parts of a message that are only known when it is raised."""
 _PACKAGES = ("fabric_fl", "hlf", "fl_chaincode", "fl_device")
 _CODE = re.compile(r"FL(-[A-Z0-9]+)+")
-_FEWEST_WORDS = 2
+_FEWEST_WORDS = 2  # A message with a GAP is dropped if it has fewer literal words than this.
 
 
 @dataclass(frozen=True)
@@ -260,6 +260,7 @@ class _Reader:
         """Collect the error code, message and remedy from a call in the source that constructs an error."""
         named = {keyword.arg: keyword.value for keyword in call.keywords}
         at = next((index for index, argument in enumerate(call.args) if module.code(argument)), None)
+        # The message and remedy follow a positional code. If the code comes last, the message precedes it.
         if at is not None:
             code, texts = module.code(call.args[at]), call.args[at + 1 :] or call.args[:at][-1:]
         else:

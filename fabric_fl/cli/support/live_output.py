@@ -10,15 +10,11 @@ _UP, _DOWN, _CLEAR = "\x1b[{}A", "\x1b[{}B", "\r\x1b[K"
 
 
 class LiveLines:
-    """A block of progress lines, with one line for each ongoing item, such as a round.
-
-    Args:
-        stream: The output stream; stdout by default.
-    """
+    """A block of progress lines, with one line for each ongoing item, such as a round; by default on stdout."""
 
     def __init__(self, stream: TextIO | None = None) -> None:
         self._stream = stream or sys.stdout
-        self._lines: dict[object, int] = {}
+        self._lines: dict[object, int] = {}  # the number of each item's line
         self._written = 0
         self.is_live = self._stream.isatty()
 

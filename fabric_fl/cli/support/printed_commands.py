@@ -12,9 +12,9 @@ import click
 from click.core import ParameterSource
 
 F = TypeVar("F", bound=Callable[..., Any])
-_GIVEN = "fabric_fl.given"
-_ARGUMENTS = "fabric_fl.arguments"
-_MEMBER = "member_folder"
+_GIVEN = "fabric_fl.given"  # key in click's context of the --home and --profile values that the user typed
+_ARGUMENTS = "fabric_fl.arguments"  # key in click's context of all the running command's arguments
+_MEMBER = "member_folder"  # key in click's context of the --profile that replaces --home
 _COMMAND = re.compile(r"`(fabric-fl [^`]+)`")
 
 

@@ -1,4 +1,8 @@
-"""Format the result of `fabric-fl audit TASK`, and choose its exit status."""
+"""Format the result of `fabric-fl audit TASK`, and choose its exit status.
+
+An audit recomputes each round from its blobs, the model and update files kept off the ledger. A finding of the kind
+"blob" means that one is unavailable. That is expected in a round that is `past` the retention period (horizon).
+"""
 
 from __future__ import annotations
 

@@ -103,7 +103,7 @@ class _ConnectedSession(Session):
 def open_session(profile: Path, *, is_tolerant: bool = False) -> Iterator[Session]:
     """Connect to the ledger as the organisation in the folder `profile`, and yield a `Session`.
 
-    A command that only lists records passes `is_tolerant`, and gets them without a newer contract's fields.
+    A command that only lists records passes `is_tolerant`, so that fields unknown to this release are ignored.
 
     Raises:
         ProfileError: A file or a setting that the connection needs is missing from the folder.

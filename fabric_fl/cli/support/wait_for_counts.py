@@ -1,6 +1,6 @@
 """`fabric-fl task create --wait`: wait until all organisations have counted their records, and show who has not.
 
-It also shows the command that each missing organisation must run.
+These initial counts are histograms of the columns, which a preliminary task collects before the main task is created.
 """
 
 from __future__ import annotations
@@ -59,10 +59,7 @@ def await_counts(
 
 
 def missing_lines(ledger: FLLedger, msp_id: str, name: str, profile: Path) -> Iterator[str]:
-    """Yield lines that name the organisations that have yet to count their records, and the command each must run.
-
-    `name` is the ID of the preliminary task that collects these counts before the main task is created.
-    """
+    """Yield lines that name the organisations missing from the preliminary task `name`, and the command to run."""
     from fabric_fl.ledger.waiting import missing
 
     status = ledger.status(name)

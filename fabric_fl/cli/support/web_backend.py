@@ -80,7 +80,7 @@ class ConnectedOrganisation:
                 yield _to_recomputed_round(replay.round(number))
                 return
             yield from map(_to_recomputed_round, replay.rounds())
-            if replay.task_findings:
+            if replay.task_findings:  # Findings about the whole task are reported as round 0.
                 yield RecomputedRound(0, "", "", "differs", tuple(map(str, replay.task_findings)))
 
     def export(self, task: str, file: Path, *, blobs: bool) -> None:
@@ -121,8 +121,8 @@ class ConnectedOrganisation:
     def create(self, draft: TaskDraft) -> Task:
         """Create a drafted task on the ledger as this organisation, and return it.
 
-        If the organisations must first count their records, create and return the preliminary task that collects these
-        counts instead. A background thread creates the main task once they are complete, if this process is still
+        If the task first needs column histograms (initial counts), create and return the preliminary task that collects
+        them instead. A background thread creates the main task once they are complete, if this process is still
         running.
         """
         session = self._session

@@ -50,8 +50,7 @@ def text_layouts(
         encoding: The file's encoding; None to detect it.
         known: Text with words that the file may contain, such as the schema. It helps to detect the encoding.
         any_size: Whether the file may exceed `MAX_BYTES`, the limit for reading into memory.
-        by_line: Whether to treat every line as one row. An unclosed quotation mark is then an ordinary character, and
-            does not start a cell that spans lines.
+        by_line: Whether every line is one row, so that an unclosed quotation mark is an ordinary character.
 
     Raises:
         TableError: The file is too large, or is not text.
@@ -185,10 +184,7 @@ class _Text:
         return chain.from_iterable(self._row_batches(position, number))
 
     def _row_batches(self, position: int, number: int) -> Iterator[Iterable[Row]]:
-        """Yield the file's rows in small batches.
-
-        Rows before a malformed one are yielded before the error is raised.
-        """
+        """Yield the file's rows in small batches. A malformed row raises only after the rows before it are yielded."""
         batch: list[Row] = []
         try:
             with self.opened() as file:
@@ -223,10 +219,7 @@ class _Text:
         return Multiline(row, self.separator) if "\n" in text or "\r" in text else row
 
     def _with_blanks_as_separators(self, lines: Iterator[str]) -> Iterator[str]:
-        """Prepare the lines of a space-separated file for `csv`, by turning the gaps between cells into separators.
-
-        The lines of any other file are returned unchanged.
-        """
+        """Turn the gaps between cells into separators for `csv` if the file is space-separated; else change nothing."""
         return map(blanks_to_separator, lines) if self.separator == BLANKS else lines
 
     def _csv_reader(self, lines: Iterable[str]) -> Reader:

@@ -52,7 +52,8 @@ def csv_with_decimal_commas(rows: Iterable[Iterable[object]]) -> str:
 def formula_with_decimal_commas(formula: str) -> str:
     """Rewrite a model's spreadsheet formula for locales that use decimal commas.
 
-    `IF` is replaced by arithmetic, because the function has another name in those locales.
+    `IF` has another name in those locales. So `IF(column="",default,column)`, which fills in a missing value, becomes
+    arithmetic: `(column="")*default+N(column)`, in which `N` gives 0 for an empty cell.
     """
 
     def changed(match: re.Match[str]) -> str:

@@ -87,6 +87,7 @@ def _unquoted_lines(data: bytes, separator: bytes, count: int, width: int) -> by
     """
     if b"\r" in data:
         data = data.replace(b"\r\n", b"\n")
+    # Keep only separators, quotes, line breaks and NULs: without pairs of quotes, every line must then look the same.
     structure = data.translate(None, bytes(set(range(256)) - set(b'\n\r\0"' + separator)))
     if structure.replace(b'""', b"") != (separator * (width - 1) + b"\n") * count:
         return None
@@ -100,10 +101,7 @@ def _unquoted_lines(data: bytes, separator: bytes, count: int, width: int) -> by
 
 
 class _Column:
-    """A polars column of text cells that caches what is computed from it, such as its cells parsed as numbers.
-
-    Several blocks of rows share the column. Each result is computed for all of them when the first one needs it.
-    """
+    """A polars column of text cells. It caches results, such as parsed numbers, for all blocks that share it."""
 
     def __init__(self, series: pl.Series) -> None:
         self.series = series

@@ -230,10 +230,7 @@ class TypedCells(Sequence[object]):
 
     @abstractmethod
     def words(self, among: npt.NDArray[np.bool_] | None = None) -> tuple[list[str], npt.NDArray[np.intp]]:
-        """Return the distinct texts of the cells that the mask `among` selects, and each cell's index among them.
-
-        If `among` is None, all cells are selected.
-        """
+        """Return the distinct texts of the cells in the mask `among` (None for all), and each cell's index in them."""
 
     @abstractmethod
     def different(self) -> list[str]:

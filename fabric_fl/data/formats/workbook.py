@@ -96,7 +96,7 @@ class _Sheet:
                 self._merged[column - self._left].append(range(rows.start + 1, min(rows.stop, end)))
 
     def layout(self, name: str) -> Layout:
-        """Return the sheet as a `Layout`: its rows of cells, and which rows and columns are hidden or merged."""
+        """Return the sheet as a `Layout`, whose row numbers count from 1, while this class's indices count from 0."""
         return Layout(
             f"the sheet {name}",
             list(islice(self._displayed_rows(), HEAD_ROWS)),

@@ -1,4 +1,8 @@
-"""Show a table's owner how it would be read: match its columns to a schema, parse it, and list the ambiguities."""
+"""Show a table's owner how it would be read: match its columns to a schema, parse it, and list the ambiguities.
+
+The owner's replies become `ReadingOptions` (`said`), and the preview is built again until no question (`needs`) is
+left. What the owner has not said is proposed from earlier tables, from legends in headers, and from similar headers.
+"""
 
 from __future__ import annotations
 
@@ -109,6 +113,7 @@ class _PreviewBuilder:
         self._data = data
         self._schema = schema
         self._own = {column.header: column for column in sample_columns(data, said, _COUNTED_RECORDS)}
+        # `_chosen` maps a header to the schema column that the owner chose; `_match` has guesses for the other columns.
         self._chosen = {header: name for header, name in said.columns.items() if header in self._own}
         for header, end in self._earlier_date_mappings(said, known):
             self._chosen[header] = merge_mappings(self._chosen.get(header, ""), end)
@@ -125,6 +130,7 @@ class _PreviewBuilder:
 
     def run(self, folder: Path | None) -> tuple[TablePreview, Table | None]:
         """Read the table and return its preview and records. The values are kept in `folder`, or in memory if None."""
+        # Unmatched columns are read as absent, so that the owner already sees the other columns and their problems.
         lacking = [column for column in self._schema.file_columns if not self._is_mapped(column)]
         reading = replace(self._reading, absent=tuple({*self._reading.absent, *(column.name for column in lacking)}))
         table, notes = None, list[str]()
@@ -407,10 +413,7 @@ def _mapping_from_legend(column: Column, header: str) -> EarlierMapping | None:
 
 
 def _with_proposals(said: ReadingOptions, proposed: Mapping[str, EarlierMapping], schema: Schema) -> ReadingOptions:
-    """Return the owner's reading options, with proposed units and meanings of values added where the owner gave none.
-
-    The proposals come from earlier tables, or from a legend in a header such as "Sex (1 = male, 2 = female)".
-    """
+    """Return the owner's reading options, with proposed units and meanings of values where the owner gave none."""
     units = ReadingOptions(units={name: each.unit for name, each in proposed.items() if each.unit})
     unanswered = {name: each for name, each in proposed.items() if name not in said.yes and name not in said.no}
     levels = {name: each.levels for name, each in proposed.items()}

@@ -1,6 +1,7 @@
-"""Draft, from an organisation's table, its columns and personal identifiers for a linked analysis.
+"""Draft an organisation's "part" of a linked analysis (vertical federated learning) from its table.
 
-A person must review the draft.
+The part is a YAML file for the task's creator. It lists the columns, and the headers by which people are matched. What
+cannot be inferred is written as `???` (`UNANSWERED`), and the file is rejected until a person has filled it in.
 """
 
 from __future__ import annotations
@@ -30,13 +31,12 @@ _GROWTH_FACTOR = 1.2  # The table may grow by this factor until the task begins.
 class PartDraft:
     """A draft of the file that describes an organisation's columns for a linked analysis.
 
-    A person must still review it.
-
     Attributes:
         owner: The registered name of the organisation that holds the columns.
-        records: The maximum number of records that the organisation contributes.
+        records: The most records that it contributes: its present number plus 20%, to two significant digits.
         people: For each personal identifier by which records are matched, such as the surname, its column's header.
         schema: The drafted schema of the columns that are not identifiers.
+        columns: That schema's columns, with the cut points that a linked analysis needs to turn numbers into levels.
     """
 
     owner: str
@@ -47,10 +47,7 @@ class PartDraft:
 
     @property
     def questions(self) -> list[str]:
-        """Return a phrase for each blank in this draft that a person must still complete.
-
-        The blanks can be the organisation's name, the header that identifies a person, and columns' plausible ranges.
-        """
+        """Return a phrase for each blank that a person must complete: owner, identifier or a plausible range."""
         blanks = ["the organisation that holds it"] if self.owner == UNANSWERED else []
         blanks += ["which header identifies a person"] if UNANSWERED in self.people.values() else []
         return blanks + [f"what is plausible for {name}" for name in self.schema.questions]

@@ -1,7 +1,7 @@
 """Schema inference: draft a schema from one organisation's file, for a person to correct.
 
 The only values of the file in the drafted schema are category levels that enough records share. Plausible ranges come
-from common knowledge; if none is known, the draft has a placeholder.
+from common knowledge; if none is known, the draft has `???` (`UNANSWERED`), which the schema parser rejects.
 """
 
 from __future__ import annotations

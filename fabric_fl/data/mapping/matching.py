@@ -140,6 +140,7 @@ def matches(
         names, values = scores[name, header]
         if name in matched or header in taken or names < _MIN_NAME_SCORE:
             continue
+        # A rival is any pair that shares either the schema's column or the header with this one.
         rivals = (score[0] for pair, score in scores.items() if (pair[0] == name) != (pair[1] == header))
         fits = (
             names >= _SURE_NAME_SCORE and values >= _SURE_VALUE_SCORE and names - max(rivals, default=0.0) >= _SURE_LEAD

@@ -1,6 +1,9 @@
-"""Apply a user's form answers about how to parse a table, such as units and column mappings, and restate them.
+"""Turn the answers in a web form about how to parse a table into `ReadingOptions`, and restate them as sentences.
 
-The answers are stored as `ReadingOptions`, and restated as sentences.
+A form field is named `KIND.KEY`. `column`, `span`, `since` and `until` choose the headers of the schema column KEY, and
+`unit` and `yes` give its unit and its word for yes. `means` holds a JSON list: a column, a word, its meaning ("" for
+missing), and a fourth item if that is a level. `missing` makes the word KEY a missing value, and `value` undoes that.
+`answer` answers the reader's question KEY, and `change` withdraws that answer.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Resolve which words of a yes-no column mean yes, if neither the schema nor common usage says so.
 
 Many registries write 1 for alive and 2 for dead. The reader never guesses: it asks the file's owner, who answers with
-`--yes`.
+`--yes died=2` and reads the file again. Unexplained words are then parsed as `OTHER`, which `settle` replaces.
 """
 
 from __future__ import annotations
@@ -87,10 +87,7 @@ class Meanings:
         return np.where(values == OTHER, meaning, values).astype(values.dtype)
 
     def note(self) -> str | None:
-        """Return a note that tells the table's owner which meaning, yes or no, was inferred for an unexplained value.
-
-        An example is "died: 2 means yes, and 1 means no". The result is None if no meaning was inferred.
-        """
+        """Return a note on an inferred meaning, such as "died: 2 means yes, and 1 means no"; None if there is none."""
         if self.opposite is None:
             return None
         said, other = ("no", "yes") if self.opposite else ("yes", "no")

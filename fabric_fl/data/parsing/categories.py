@@ -1,4 +1,9 @@
-"""Parse the cells of yes-no and categorical columns into integer codes."""
+"""Parse the cells of yes-no and categorical columns into integer codes.
+
+A cell's normalised text is a "word". The schema and common usage give words their meanings. The table's owner adds
+more (`said`) in a web form, or with `--yes died=2`, `--no` and `--level`. An unknown word makes its cell invalid,
+unless a level has the alias `*`, or the word gets the code `OTHER`.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +19,14 @@ from fabric_fl.data.values import Block, Integers, smallest_type
 from fabric_fl.data.words import ERRORS, NO, YES, folded, with_ascii_digits, without_zeros, word_of
 
 _CACHE_SIZE = 20_000
-_MISFIT = -2
+_MISFIT = -2  # The code of an invalid cell, which the reader reports to the table's owner.
 _MISSING = -1
 OTHER = 2
-"""The code of an unknown word in a yes-no column for which the owner has explained another word."""
+"""The temporary code of an unknown word in a yes-no column, if the owner has explained another of its words.
+
+After the last row, `booleans.Meanings.settle` replaces it. If there is one unknown word, and all others mean yes or all
+mean no, it means the opposite. Otherwise its cells count as missing, and the owner is asked what they mean.
+"""
 
 
 class WordCells:
@@ -41,9 +50,8 @@ class WordCells:
     def meanings(self, cells: Iterable[object]) -> dict[str, int | None]:
         """Map each distinct normalised text in a yes-no or categorical column's cells to its integer code.
 
-        The code is 1 for yes, 0 for no, or a level's index, and None for a missing value. An unrecognised text has a
-        negative code. But if the table's owner has said which texts of a yes-no column mean yes or no, unrecognised
-        texts have the code `OTHER` (2), because their meaning may yet be inferred.
+        The code is 1 for yes, 0 for no, or a level's index, and None for a missing value. An unknown text has the code
+        of the level with the alias `*`, or `OTHER`, or else `_MISFIT`.
         """
         codes = {without_zeros(word): self._known[cell] for cell in cells if (word := word_of(cell))}
         return {word: None if code == _MISSING else code for word, code in codes.items()}
@@ -61,8 +69,8 @@ class WordCells:
     def read(self, seen: Sequence[Integers]) -> Block:
         """Join the integer codes of a yes-no or categorical column's cells into one `Block` of parsed values.
 
-        `seen` holds one array of codes per batch of rows, from `glance`. Missing and invalid cells get the
-        missing-value sentinel, and invalid ones are also marked in a mask.
+        `seen` holds one array of codes per batch of rows, from `glance`. Missing and invalid cells become the lowest
+        integer of the array's type, and invalid ones are also marked in a mask. `OTHER` stays as it is.
         """
         codes = np.concatenate(seen)
         if codes.min(initial=0) >= 0:
@@ -92,12 +100,7 @@ def words_of(column: YesNo | Category, said: Mapping[str, int] | None = None) ->
 
 
 def missing_words(column: Column, everywhere: Iterable[str]) -> frozenset[str]:
-    """Return the normalised cell texts that mean a missing value in a column.
-
-    Args:
-        column: The column's definition in the schema.
-        everywhere: Words that mean a missing value in every column of the table.
-    """
+    """Return the normalised texts that mean a missing value in a column; `everywhere` has those of all columns."""
     words = ERRORS | {"nan", *map(folded, (*everywhere, *column.missing))}
     # "na", "n/a" and "null" may be levels of a category, so they mean missing only in other columns.
     return words if isinstance(column, Category) else words | {"na", "n/a", "null"}
@@ -126,10 +129,7 @@ class _CodeCache(dict[object, int]):
         return code
 
     def _code_of_word(self, word: str) -> int:
-        """Encode a cell's normalised text as 1 (yes), 0 (no) or a level's index; negative if it is missing.
-
-        An unknown text gets the code of the wildcard `*` if there is one, and otherwise a negative code.
-        """
+        """Return the code of a cell's normalised text; for an unknown text, that of the wildcard `*` or `_MISFIT`."""
         if not word:
             return _MISSING
         for spelled in (word, without_zeros(word), word.rstrip("."), with_ascii_digits(word)):

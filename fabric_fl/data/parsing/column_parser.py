@@ -1,4 +1,8 @@
-"""Parse one column of a table under every candidate format (decimal mark or date order) that is still possible."""
+"""Parse one column of a table under every candidate format (decimal mark or date order) that is still possible.
+
+A file's format may show only in its last rows. So the reader calls `glance` and `read` for each block of rows, and adds
+the values to one `ColumnCandidate` per format ("reading"). `FormatChoice` drops the formats that fit worse.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,7 @@ _MAX_QUOTED = 20  # This many invalid cells are kept for messages.
 
 DECIMAL, DATES, NOTHING = "decimal", "dates", ""
 READINGS = {DECIMAL: MARKS, DATES: (*ORDERS, YEAR_FIRST), NOTHING: ("",)}
-"""The candidate formats ("readings") for each kind of ambiguity."""
+"""The candidate formats for each kind of ambiguity. A column of words has none (`NOTHING`), and so one candidate."""
 
 
 @dataclass
@@ -60,11 +64,7 @@ class ColumnCandidate:
         return self.misfits + self.outside
 
     def add(self, block: Block, rows: npt.NDArray[np.int64], cells: Sequence[object]) -> None:
-        """Append a column's values as parsed with one possible decimal mark or date order, and count how well it fits.
-
-        The non-missing, invalid and implausible cells are counted. The first invalid cells and their row numbers are
-        kept for error messages.
-        """
+        """Append a block's values, count its given, invalid and implausible cells, and keep examples for messages."""
         self.parts.add(block.values)
         if self.different is not None:
             self.different.update(cells.words()[0] if isinstance(cells, TypedCells) else cells)
@@ -126,7 +126,7 @@ class ColumnParser:
         self._looked_up: list[Integers] = []
         self._dates: DateCells | None = None
         self._words: WordCells | GroupCells | None = None
-        self.open = NOTHING
+        self.open = NOTHING  # The kind of ambiguity that affects this column: a key of `READINGS`.
         if isinstance(column, Number) and (place is None or VALUE in place.positions):
             self.numbers, self.open = NumberCells(column, words, self._unit, self._answers), DECIMAL
         elif isinstance(column, Number) and place is not None:
@@ -144,11 +144,7 @@ class ColumnParser:
             self.candidates[NOTHING].different = set()
 
     def glance(self, columns: Columns) -> None:
-        """Run a quick first parse of this column's cells in a few rows, and keep the results for the next `read`.
-
-        It is called just after the rows were read from the file, which is faster because they are still in the CPU
-        cache.
-        """
+        """Parse this column's cells in a few rows quickly, while they are in the CPU cache, for the next `read`."""
         if self.place is None or self._qualifiers:
             return
         if self.numbers is not None:
@@ -159,10 +155,7 @@ class ColumnParser:
     def meanings(self, missing: Sequence[str]) -> Meanings | None:
         """Return which texts of a yes-no column mean yes, mean no or are unknown; None for another kind of column.
 
-        Call this after all rows were read.
-
-        Args:
-            missing: Cell texts that the file's owner has declared to mean a missing value.
+        Call this after all rows were read. `missing` has the texts that the file's owner has declared missing.
         """
         different = self.candidates[NOTHING].different if NOTHING in self.candidates else None
         if different is None or not isinstance(self._words, WordCells):

@@ -21,10 +21,9 @@ ORDERS = (DAY_FIRST, MONTH_FIRST)
 YEAR_FIRST = "year-first"
 """How 24-01-30 is read if neither of the other orders fits as well."""
 
-_POINTS_TOO = "month-first, also with points"
-
+_POINTS_TOO = "month-first, also with points"  # An internal order, in which 03.04.2020 is also 4 March.
 _CACHE_SIZE = 200_000
-_MISSING, _MISFIT = 0, -1
+_MISSING, _MISFIT = 0, -1  # The codes of a missing and of an invalid date. Both give a missing duration.
 _MONTHS = {
     name: number
     for names in (
@@ -102,6 +101,7 @@ class DateCells:
         self._step = 10**column.decimals
         self._type = smallest_type(self._low, self._high)
         self._headers, self._answers = headers, options.answers
+        # If the owner said month-first, the first block of rows decides whether that holds for dates with points.
         self._has_open_points = options.dates == MONTH_FIRST
         swapped = [options.answers.get(f"{header}:{ORDER}") == "swapped" for header in headers]
         self._known = {
@@ -198,7 +198,10 @@ class DateCells:
     def _durations_between(
         self, first: Codes, last: Codes
     ) -> tuple[Codes, npt.NDArray[np.bool_], npt.NDArray[np.bool_]]:
-        """Return the durations between dates, with masks for plausible ones and for those with an ambiguous century."""
+        """Return the durations between dates, with masks for plausible ones and for those with an ambiguous century.
+
+        A two-digit year is tried as 19yy and as 20yy. The century is ambiguous if two different results are plausible.
+        """
         elapsed = np.zeros(len(first), np.int64)
         plausible, unclear = np.zeros(len(first), np.bool_), np.zeros(len(first), np.bool_)
         short = bool(((first < 1_000_000) | (last < 1_000_000)).any())
@@ -274,9 +277,8 @@ class _DateCache(dict[object, int]):
 def _order_with_points(cells: Sequence[object]) -> str:
     """Decide whether dates with points, such as 03.04.2024, have the day first in a table that has the month first.
 
-    If more of the cells look like 30.01.2024 than like 01.30.2024, the result is `MONTH_FIRST`: the order in which only
-    dates with points have the day first. Otherwise it is `_POINTS_TOO`: the order in which all dates have the month
-    first.
+    The result is an order for `_parse_date`. It is `MONTH_FIRST`, which reads such dates with the day first, if more
+    cells look like 30.01.2024 than like 01.30.2024. Otherwise it is `_POINTS_TOO`.
     """
     dotted = [match for cell in cells if (match := _YEAR_LAST.fullmatch(word_of(cell))) and match[2] == "."]
     days_first, days_second = (sum(int(match[part]) > 12 for match in dotted) for part in (1, 3))

@@ -21,7 +21,11 @@ _ANSWERS = {
 
 
 class FormatChoice:
-    """The decimal marks and date orders that are still `possible` for a table, by `ColumnParser.open`."""
+    """Narrows down a table's decimal mark and date order while `parsers` read its rows under each candidate.
+
+    `possible` lists the remaining candidates for each question, `DECIMAL` or `DATES`. A parser's `open` names the
+    question that affects its column. The reader calls `drop_worse` after each block of rows, and `settle` at the end.
+    """
 
     def __init__(self, parsers: Sequence[ColumnParser], options: ReadingOptions) -> None:
         self._parsers = parsers
@@ -32,7 +36,7 @@ class FormatChoice:
                 self.possible[question] = (answer,)
 
     def settle(self, findings: Findings) -> None:
-        """Choose the formats after the last row, so that the first possible one counts; raise if that is ambiguous."""
+        """Choose the formats, which are then the first in each list of `possible`; raise if that is ambiguous."""
         self.drop_worse(1)
         self._settle_year_first(findings)
         self._reject_ambiguous_format()

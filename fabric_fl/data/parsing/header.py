@@ -76,7 +76,7 @@ class HeaderFinder:
         self._schema = schema
         self._options = options
         self._other_units: dict[tuple[str, str], OtherUnit] = {}  # by header and column
-        # One date may start one duration and end another.
+        # By normalised header: the unit for each (column, role) that it supplies. One date may serve two durations.
         self._names: dict[str, dict[tuple[str, str], str | None]] = {}
         for column in schema.file_columns:
             for name in (column.name, *column.aliases):
@@ -100,10 +100,7 @@ class HeaderFinder:
                     known.pop((column.name, VALUE), None)
 
     def _register_header(self, header: str, column: str, role: str, unit: str | None = None) -> None:
-        """Record that a file's column with this header supplies the schema column `column`, in the given unit.
-
-        `role` says whether it holds the value itself, or the start or end date from which a duration is computed.
-        """
+        """Record that a header supplies `column` in `unit`. `role` is `VALUE`, or a duration's `SINCE` or `UNTIL`."""
         self._names.setdefault(heading(header), {})[column, role] = unit
 
     def read(self, row: Row) -> Header:
@@ -290,6 +287,7 @@ def unit_columns(header: Row, records: Sequence[Row]) -> dict[int, int]:
         words = [word for row in records if position < len(row) and (word := word_of(row[position])) not in NOTHING]
         units = [word for word in words if (is_common_unit(word) or "/" in word) and not is_date(word)]
         if len(units) * 2 > sum(map(bool, words)):
+            # The units belong to the column that their header names, or else to the one on their left. No name is "\0".
             matched[names.get(without_unit_word(str(cell)) or "\0", position - 1)] = position
     return matched
 
@@ -348,11 +346,7 @@ def _are_labels(row: Row, header: Row, records: Sequence[Row]) -> bool:
 
 
 def _with_two_header_rows(layout: Layout) -> Layout | None:
-    """Return the table with a two-row header joined into one row of names, such as "Glucose month 6".
-
-    Returns:
-        None if one row has all names.
-    """
+    """Return the table with a two-row header joined into names such as "Glucose month 6"; None if it has none."""
     single = header_row(layout)
     for number, (top, bottom) in enumerate(zip(layout.head, layout.head[1:], strict=False)):
         if single is not None and number > single:

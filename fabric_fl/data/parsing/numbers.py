@@ -79,10 +79,7 @@ class FirstPass:
 
     @classmethod
     def of(cls, parts: Sequence[FirstPass]) -> FirstPass:
-        """Join the quick-parse results of consecutive batches of a column's cells into one.
-
-        The result has numbers only if every batch could be converted to floats.
-        """
+        """Join the results of consecutive batches. The result has numbers only if every batch has."""
         numbers = [part.numbers for part in parts if part.numbers is not None]
         whole = np.concatenate(numbers) if len(numbers) == len(parts) else None
         return cls(whole, any(part.marked for part in parts))
@@ -121,7 +118,7 @@ class NumberCells:
         self._known: dict[str, dict[object, int | None]] = {mark: {} for mark in MARKS}
         # The unrounded values of cells that rounding changes.
         self._finer: dict[str, dict[object, float]] = {mark: {} for mark in MARKS}
-        # A missing-value code that is a plausible number stays a number.
+        # A general missing-value code that is a plausible number stays one, unless the owner answered for this column.
         answered = {code for code, answer in self._answers.items() if answer == "missing"}
         codes = {word: self.exact(word, POINT) for word in missing | answered}
         self._missing = answered | {
@@ -191,10 +188,7 @@ class NumberCells:
 
     @property
     def is_converted(self) -> bool:
-        """Whether any cell read so far named a unit that needs another conversion than the column's bare numbers.
-
-        An example is a cell "154 lb" in a column whose numbers without a unit are kilograms.
-        """
+        """Whether any cell so far needed another conversion than bare numbers do, as "154 lb" does among kilograms."""
         return any(each not in (None, (self._zero, self._factor)) for each in self._conversions.values())
 
     def can_convert(self, unit: str) -> bool:
@@ -468,10 +462,7 @@ class NumberCells:
         return Block(self._to_integer_array(values, given & ~outside), misfits, outside)
 
     def _to_integer_array(self, values: Floats, given: Mask) -> Integers:
-        """Cast values to the column's integer type, and mark those outside the mask `given` as missing.
-
-        A missing value is stored as the lowest integer of that type.
-        """
+        """Cast values to the column's integer type. Those outside `given` get its lowest integer, meaning missing."""
         if given.all():
             return values.astype(self._type)
         return np.where(given, values, float(self._none)).astype(self._type)

@@ -23,24 +23,25 @@ from hlf.osutil import portability
 if TYPE_CHECKING:
     from fabric_fl.data.formats.polars_reader import TypedReader
 
-_FIRST_BLOCK, _BLOCK = 2, 10  # The size of a block, in parts of `ROWS_OF_PART` rows.
+_FIRST_BLOCK, _BLOCK = 2, 10  # The size of a block, in batches of `ROWS_OF_PART` rows.
 _LARGE_BLOCK = 200_000  # Cells at a time in a large text file: each block has a cost, whatever its size.
-_TYPED_BYTES = 4 << 20  # A smaller file is read before polars would be loaded.
-_TYPED_MEMORY = 2 << 30  # With less, polars is not used: it would end the process when memory runs out.
+_TYPED_BYTES = 4 << 20  # A smaller file is read in less time than importing polars takes.
+_TYPED_MEMORY = 2 << 30  # With less memory, polars is not used: it would end the process when memory runs out.
 
 Numbers = npt.NDArray[np.int64]
 
 
 @dataclass
 class RowSplitter:
-    """The rows of a table that have not been read yet.
+    """Yields the unread rows of a table in blocks, and reports rows that have another width than the header.
 
     Attributes:
-        rows: These rows, of which the first has the number `next_number`.
+        rows: The unread rows, of which the first has the number `next_number`.
         width: The number of cells in the header.
         positions: The indices of the columns that are read.
-        parsers: The columns' parsers, which glance at each batch while it is in the processor's cache.
-        each_by_itself: Whether a row of another width affects only its own record.
+        parsers: The columns' parsers. Each makes a quick first pass (`glance`) over a batch while it is in the cache.
+        account: Counts the rows that are skipped, padded or cut, for the table's owner.
+        each_by_itself: Whether a row of a wrong width only marks its own record as invalid, instead of the table.
     """
 
     layout: Layout
@@ -56,7 +57,7 @@ class RowSplitter:
     def __post_init__(self) -> None:
         self.typed = _typed_reader(self.layout, self.width)
         self._continued = _merged_continuation_rows(self.layout, self.positions)
-        self._wide = self._uneven = 0  # The first such row.
+        self._wide = self._uneven = 0  # The first row with surplus cells, and the first uneven space-separated one.
 
     def blocks(self) -> Iterator[tuple[Numbers, RowBlock]]:
         """Yield (row numbers, block of rows) for the whole table, with polars where possible for a large file."""
@@ -68,7 +69,7 @@ class RowSplitter:
                 for parser in self.parsers:
                     parser.glance(columns)
                 self.next_number += len(columns[0])
-                self.rows = self.typed.rest()
+                self.rows = self.typed.rest()  # Keeps `peek` correct while the caller handles this block.
                 yield np.arange(self.next_number - len(columns[0]), self.next_number), rows
             self.rows = self.typed.rest()
         yield from self._blocks_of_rows(size)
@@ -93,10 +94,7 @@ class RowSplitter:
             self.findings.problems.append(Problem(f"{text}: save the table as CSV"))
 
     def _blocks_of_rows(self, size: int) -> Iterator[tuple[Numbers, RowBlock]]:
-        """Yield (row numbers, block of rows) for the rest of the table, without using polars.
-
-        Each block joins up to `size` of the batches that `_row_batches` yields.
-        """
+        """Yield (row numbers, block of `size` batches of rows) for the rest of the table, without using polars."""
         while parts := list(islice(self._row_batches(), size)):
             yield np.concatenate([numbers for numbers, _ in parts]), RowBlock([columns for _, columns in parts])
 

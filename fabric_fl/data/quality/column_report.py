@@ -29,9 +29,11 @@ _MAX_IMPLAUSIBLE_SHARE = 0.05  # Up to this share of a column's numbers may be i
 class ColumnReport:
     """Adds the messages about a table's columns to `findings`, once all rows are parsed.
 
+    The `problems` in `findings` stop the table from being used. Its `doubts` are warnings, and its `notes` only inform.
+
     Attributes:
         places: The row number of each record.
-        each_by_itself: Whether an invalid cell affects only its own record.
+        each_by_itself: Whether an invalid cell only marks its own record as `unfit`, as in records for prediction.
     """
 
     schema: Schema
@@ -73,7 +75,7 @@ class ColumnReport:
             else:
                 self.findings.doubts.append(left_out.text)
         question = meanings.question()
-        others = np.flatnonzero(values == OTHER)
+        others = np.flatnonzero(values == OTHER)  # The cells whose word the owner's answers have not explained.
         if question is None or (self.each_by_itself and parser.candidates[NOTHING].misfits == 1):
             return False  # The words are known, or the only unknown one is a typo.
         if self.each_by_itself and len(others) == 1:
@@ -115,6 +117,7 @@ class ColumnReport:
                 more -= 1
         if more:
             misfits.append(Problem(f"{column.name}: {more} more such cells", column=column.name, kind=MORE_CELLS))
+        # If most cells are invalid, the column itself is probably wrong, so even a table for prediction is rejected.
         if self.each_by_itself and candidate.misfits <= min(candidate.given + candidate.outside, MAX_TRACKED_MISFITS):
             self.findings.unfit.update(number for rows in candidate.unfit_rows for number in rows.tolist())
             doubts += [problem.text for problem in misfits]
@@ -152,6 +155,7 @@ class ColumnReport:
         within = f"not within {column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
         where = ", ".join(map(str, candidate.far)) + (", …" if candidate.outside > len(candidate.far) else "")
         fitting = [unit for unit in offered_units(column) if parser.numbers is not None and parser.numbers.fits(unit)]
+        # The unit is not in doubt if the file or its owner names it, or if none of the schema's units would fit.
         is_clear = (
             {*fitting}.isdisjoint(units_of(column)) or parser.named is not None or column.name in self.options.units
         )

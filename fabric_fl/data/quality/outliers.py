@@ -55,7 +55,11 @@ def code_questions(
 
 
 def _looks_like_missing_code(code: str, steps: int, count: int, others: Integers, counts: Integers) -> bool:
-    """Return whether a number such as 999 or -1 is far from a column's other values, or far more frequent."""
+    """Return whether a number such as 999 or -1 is far from a column's other values, or far more frequent.
+
+    `steps` is the code's stored integer, and `count` its frequency. `others` are the other distinct values in ascending
+    order, and `counts` their frequencies. A short code such as 9 is often a real value, so it needs more evidence.
+    """
     if len(others) < 2:
         return False
     if code.startswith("-") and others[0] >= 0 > steps:
@@ -90,10 +94,7 @@ def atypical(column: Number, values: Integers) -> str | None:
 
 
 def unit_question(column: Number, values: Integers) -> Question | None:
-    """Return a question that asks a table's owner for a column's unit if its values are atypical; otherwise None.
-
-    The choices are the units that can be converted, with the likeliest first.
-    """
+    """Return a question for a column's unit if its values are atypical, with the likeliest unit first; else None."""
     if (compared := atypical(column, values)) is None:
         return None
     own, usual = (sum(map(float, ends or ())) / 2 for ends in (typical_range(column, values), column.usual))

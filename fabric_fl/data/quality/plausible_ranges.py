@@ -12,6 +12,7 @@ from functools import cache
 
 from fabric_fl.data.words import heading
 
+# Each line: header names | unit | lowest | highest | other units, each with its factor to the unit and any offset.
 _KNOWN = """
 age, alter, âge, edad, età, idade, leeftijd, 年龄, 年齢 | years | 0 | 120 |
 body weight, weight, gewicht, körpergewicht, poids, peso, 体重 | kg | 0.2 | 400 | lb 0.45359237, g 1/1000

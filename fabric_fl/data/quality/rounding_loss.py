@@ -30,21 +30,13 @@ class RoundingLoss:
     kept: list[npt.NDArray[np.float64]] = field(default_factory=list)
 
     def add(self, values: npt.NDArray[np.float64]) -> None:
-        """Add `values`, which rounding to the schema's decimals has changed, to the count of such values.
-
-        The first ones are also kept as a sample, to suggest how many decimals the column needs.
-        """
+        """Count `values`, which rounding has changed. Keep the first ones, to suggest how many decimals are needed."""
         if self.count < _SAMPLE_SIZE:
             self.kept.append(values)
         self.count += len(values)
 
     def loss(self, column: Number, parts: ColumnBuffer) -> str | None:
-        """Return a warning if rounding to the schema's decimals makes too many of a column's values equal; else None.
-
-        Args:
-            column: The column's definition in the schema.
-            parts: All the column's values, after rounding.
-        """
+        """Return a warning if rounding makes too many of a column's values, `parts`, equal; otherwise None."""
         if not self.count:
             return None
         values = parts.whole()

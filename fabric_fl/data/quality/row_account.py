@@ -59,9 +59,10 @@ class RowAccount:
         self._shape, self._width, self._answers = RecordShape(header, records), len(header), answers
         self._excluded: dict[str, _Rows] = defaultdict(_Rows)
         self._widths: dict[int, _Rows] = defaultdict(_Rows)  # Of the records that are not as wide as the header.
+        # Rows as wide as the header; rows that stray quotes have joined; rows above the header that look like records.
         self._regular, self._joined, self._lost = _Rows(), _Rows(), _Rows()
         self._pending: dict[int, int] = {}  # The width of each irregular row that is not known to be a record yet.
-        self._swallowed = 0
+        self._swallowed = 0  # How many lines that look like records are inside the joined rows.
         self.check_quotes(range(first, first + len(above)), above)
         for number, row in enumerate(titles, first):
             if isinstance(row, Labels):
@@ -107,10 +108,7 @@ class RowAccount:
         self._regular.count += len(regular)
 
     def report(self, findings: Findings) -> None:
-        """Add notes and questions about irregular rows to `findings`, for the table's owner.
-
-        They cover rows that were skipped, joined by stray quotation marks, above the header, or of unusual length.
-        """
+        """Add notes and questions to `findings` about rows that were skipped, joined, misplaced or of another width."""
         if self._joined.count and QUOTED_ROWS not in self._answers:
             text = (
                 f"In {self._joined}, quotation marks join {self._swallowed:,} lines that look like records. This "

@@ -1,6 +1,7 @@
 """Detect whether a table's rows are single records, duplicates, frequency counts, repeated visits or time periods.
 
-Counts can then be expanded into records, and duplicates removed.
+The reader passes each block of rows to `RowGrain.add`, and the finished table to `settle`. A suspicion only raises a
+question. The table is reshaped once its owner has answered, as with `--answer rows=counts`, and it is read again.
 """
 
 from __future__ import annotations
@@ -99,9 +100,6 @@ def counts_question(header: str) -> Question:
 class RowGrain:
     """Finds out what one row of a table represents, and reshapes the table to one row per record.
 
-    As the table's owner chooses, it repeats rows by a frequency column, removes duplicate rows, or merges a patient's
-    visits.
-
     Args:
         row: The row with the columns' names.
         header: Where each schema column was found in that row.
@@ -112,6 +110,7 @@ class RowGrain:
     def __init__(self, row: Row, header: Header, schema: Schema, options: ReadingOptions) -> None:
         self._row, self._schema, self._answers = row, schema, options.answers
         self._read = {at: name for name, place in header.places.items() for at in place.positions.values()}
+        # `_unnamed` is a column of IDs that the schema does not declare. `_person` is the position of any ID column.
         self._unnamed = None if schema.group is not None else UndeclaredIdColumn.among(row, header.unused)
         group = [at for at, name in self._read.items() if schema.group is not None and name == schema.group.name]
         self._person = self._unnamed.position if self._unnamed is not None else next(iter(group), None)
@@ -248,7 +247,7 @@ class RowGrain:
         for values in table.values.values():  # Mix in the values, because Python gives -1 and -2 the same hash.
             hashes = hashes * 1_000_003 + values[: len(hashes)]
         _, firsts, kinds, sizes = np.unique(hashes, return_index=True, return_inverse=True, return_counts=True)
-        times = int(np.gcd.reduce(sizes))
+        times = int(np.gcd.reduce(sizes))  # If every distinct row occurs a multiple of n times, there may be n copies.
         order = np.argsort(kinds, kind="stable")
         rank = np.empty(len(kinds), np.int64)  # how many equal rows come before each row
         rank[order] = np.arange(len(kinds)) - np.repeat(np.cumsum(sizes) - sizes, sizes)

@@ -26,10 +26,7 @@ class Totals(totals.Totals):
         super().__init__(records, is_number, values)
 
     def texts_of(self, cells: Sequence[object]) -> set[str]:
-        """Return the distinct texts among a column's cells, to search them for labels such as "Total".
-
-        If polars read the cells, as it does for a large file, numeric cells are omitted for speed.
-        """
+        """Return a column's distinct texts, to search for labels such as "Total". With polars, numbers are omitted."""
         if isinstance(cells, TypedCells):
             return set(cells.words(~np.isfinite(cells.numbers(POINT)))[0])
         return super().texts_of(cells)

@@ -1,4 +1,9 @@
-"""Secure aggregation, trainer side: join a masked task with a key, and publish pairwise-masked updates."""
+"""Secure aggregation, trainer side: join a masked task with a key, and publish pairwise-masked updates.
+
+Each pair in a group of trainers derives a mask from their keys. One adds it and the other subtracts it, so the masks
+cancel in the group's sum. Each trainer therefore weights and quantises its update before masking. The journal keeps
+keys and updates in the private folder. `j` numbers the models, and differs from the round's number after an abort.
+"""
 
 from __future__ import annotations
 
@@ -108,11 +113,7 @@ class MaskedRole:
         return True
 
     def _send_join_transaction(self, entry: MaskingEntry, table: int) -> None:
-        """Send the transaction by which this organisation joins a task that uses secure aggregation.
-
-        It carries the organisation's public masking key, its number of examples, and `table`, the version number of its
-        local data table.
-        """
+        """Join the masked task on the ledger, with the public key, the weight, and `table`, the table's version."""
         ledger, task, approval = self._context.ledger, self._context.task, self._context.approval
         try:
             ledger.join_masked(task.id, entry.key.public, entry.num_examples, table, approval)
@@ -383,6 +384,7 @@ class MaskedRole:
             trained = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
             masked = masked_blob(header, weighting, trained.delta, mask)
             if self._scaffold is not None:
+                # `unit` undoes the weighting, and so converts the sent integers back to changes of model weights.
                 unit = 2.0 ** (weighting.shift - weighting.f) / weighting.num_examples
                 self._scaffold.remember(round_.j, trained, weighting.weigh(trained.delta), unit)
         entry = context.journal.record_update(round_.number, round_.base, masked, opened)

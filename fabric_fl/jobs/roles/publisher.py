@@ -17,9 +17,6 @@ class ModelPublisher:
 
     Until then the files stay in the journal of their round, so they survive a restart, or a commit that happens while
     this process is busy or stopped. All roles of a job share one publisher.
-
-    Args:
-        context: The job's context.
     """
 
     def __init__(self, context: JobContext) -> None:
@@ -86,7 +83,10 @@ class ModelPublisher:
         self._context.store.finish_uploads(stop, also=[newest] if newest else [])
 
     def _priority_of_state(self, record: Model) -> Priority:
-        """Return how soon another organisation may need a committed state."""
+        """Return how soon another organisation may need a committed optimiser state.
+
+        Trainers may need it to scale their next 16-bit update, so it is urgent unless all have computed it themselves.
+        """
         task = self._context.task
         if task.bits == 16 and not set(task.trainers) <= set(record.attested_by):
             from fabric_fl.aggregation.masking.narrow import needs_state

@@ -119,7 +119,7 @@ class Scorer:
             scale=self._score_scale(round_),
         )
         examples = self._holdout_examples(round_)
-        count = {} if examples is None else {NUM_EXAMPLES: 10**6 * examples}
+        count = {} if examples is None else {NUM_EXAMPLES: 10**6 * examples}  # Metrics are stored in millionths.
         return replace(scored, metrics={**scored.metrics, **count})
 
     def _score_scale(self, round_: Round) -> float:

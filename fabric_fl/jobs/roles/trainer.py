@@ -1,4 +1,8 @@
-"""A trainer's steps in a round: train, save the update, put its hash on the ledger, and later reveal the update."""
+"""A trainer's steps in a round: train, save the update, put its hash on the ledger, and later reveal the update.
+
+The hash comes first, so that no trainer can read another's update before fixing its own. The update is saved in the
+journal, a private folder, so that a restarted job sends the same one. `task.sponsor` is the task's creator.
+"""
 
 from __future__ import annotations
 
@@ -335,6 +339,7 @@ class TrainerRole:
             blob = None if context.task.privacy is None else self._aborted_noisy_update(round_)
             blob = blob or self._train_and_quantise_update(round_)
         folder.result()
+        # Here the digest itself is published first, so a random salt keeps others from testing guesses against it.
         if round_.sending is not None:
             blob = replace(blob, header=replace(blob.header, salt=new_nonce()))
         entry = context.journal.record_update(round_.number, round_.base, blob)
@@ -405,7 +410,7 @@ class TrainerRole:
             j, None if self._scaffold is None else self._scaffold.correction(j, model)
         )
         result = train_and_validate(context.trainer, training, model, context.seeds.training(j, number))
-        if not kind_of(training.kind).adapter:  # The totals of an analysis can be zero.
+        if not kind_of(training.kind).adapter:  # A kind with an adapter, such as an analysis, may send only zeros.
             require_change(context.trainer, training, result)
         organisation = getattr(context.trainer, "own_code_of", None)
         if organisation and CLIPPED_UPDATE not in waived(context.options.accept):

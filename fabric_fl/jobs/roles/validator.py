@@ -1,7 +1,11 @@
 """A validator's steps in a round: aggregate and score the updates, sign the result, and commit it on a quorum.
 
+Each validator attests: it records its result on the ledger. Once `q` of them agree, one commits model number `j`.
 When it has waited long enough (see `Patience`), a validator votes, so that a silent organisation cannot block a round.
 A vote to close excludes what is missing or decides a disagreement. A vote to abort has the round repeated.
+
+A round is sealed when it accepts no more updates; `set` then lists the trainers that submitted. If validators fetched
+different updates, the contract fixes the list `included`, and they attest again in a new `attempt`.
 """
 
 from __future__ import annotations
@@ -559,8 +563,5 @@ def _evict_from_page_cache(store: BlobStore, digests: Iterable[str]) -> None:
 
 
 def _voters(status: TaskStatus, kind: str) -> tuple[str, ...]:
-    """Return the MSP IDs of the validators that have cast this kind of vote, such as to abort, in the current round.
-
-    If the round's aggregation was attempted more than once, only votes in the current attempt count.
-    """
+    """Return the MSP IDs of the validators that have cast this kind of vote in the round's current attempt."""
     return status.votes.get(kind, {}).get(status.round.attempt, ())

@@ -43,7 +43,7 @@ class HoldoutMemory:
 
     def __init__(self, private: Path) -> None:
         self._private = private
-        self._rule = private / ".equal-records"  # No task has such an ID.
+        self._rule = private / ".equal-records"  # Tasks have folders here, but no task's ID can be this name.
 
     def may_divide(self) -> bool:
         """Return whether identical records may be split, so that some are trained on and the others are held out.
@@ -59,9 +59,7 @@ class HoldoutMemory:
     def begin(self) -> None:
         """Store in the private folder, once, whether identical records may be split between training and holdout.
 
-        Call this before the organisation's first task writes to that folder. Without a stored answer, `may_divide`
-        takes any task's files there as a sign that an earlier release of fabric-fl, which never split identical
-        records, has used the folder.
+        Call this before the first task writes there, or `may_divide` takes that task's files for an earlier release's.
         """
         with suppress(OSError):  # The job reports a folder that cannot be written.
             if not self._rule.exists():
@@ -192,10 +190,12 @@ def _has_many_duplicates(whole: Hashes, features: Hashes) -> bool:
     """
     _, first, counts = np.unique(whole, return_index=True, return_counts=True)
     pairs = float(np.square(counts, dtype=np.float64).sum())
-    # Large groups of duplicates leave so few independent draws that the fraction is off by over 5 percentage points.
+    # Each group of equal examples is one random draw, so there are effectively n^2 / pairs draws. Below 50 draws, with
+    # groups of typically 10 or more, the held-out fraction would be off by over 5 percentage points.
     if pairs >= 10 * len(whole) and len(whole) ** 2 < 50 * pairs:
         return True
-    # Copies have the same label. Equal features with different labels are different people.
+    # Copies have the same label, so equal features with different labels show different people. So split if at least
+    # half of the examples are repeats, and over a tenth have such features.
     _, kind, labels = np.unique(features[first], return_inverse=True, return_counts=True)
     return 2 * len(counts) <= len(whole) and 10 * int(counts[labels[kind] > 1].sum()) > len(whole)
 

@@ -1,4 +1,8 @@
-"""Compare the patients of two analyses, and choose some to exclude if so few differ that they could be exposed."""
+"""Compare the patients of two analyses, and choose some to exclude if so few differ that they could be exposed.
+
+If two analyses differ in only a few patients, subtracting their totals reveals these patients' values (a differencing
+attack). So they must differ in none, or in at least `least` patients, the minimum group size.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +92,7 @@ def _match_records(now: RecordHashes, before: RecordHashes, common: Sequence[str
     def keys() -> Iterator[tuple[Hashes, Hashes]]:
         yield own, others
         for name in common:
-            yield own - now.columns[name], others - before.columns[name]
+            yield own - now.columns[name], others - before.columns[name]  # A record's hash is a sum: drop a column.
         if now.has_patient_numbers:
             yield now.people, before.people
 
@@ -138,10 +142,7 @@ class RecordChoice:
     study: str = ""
 
     def then(self, step: RecordChoice) -> RecordChoice:
-        """Return this selection of records without those that a second selection, `step`, excludes from it.
-
-        The numbers of patients that the two selections exclude are added up.
-        """
+        """Return this selection of records without those that a second selection, `step`, excludes from it."""
         taken = self.taken.copy()
         taken[taken] = step.taken
         return RecordChoice(
@@ -193,6 +194,7 @@ def exclusion(difference: CohortDifference, task: str, least: int, draws: Hashes
     new = difference.count(difference.new)
     if new and new == difference.differing and not difference.gone:
         return RecordChoice(~difference.new, least, waiting=new)
+    # Without IDs, only missing patients certainly differ, so only they count towards `least`.
     lacking = least - (difference.differing if difference.has_patient_numbers else difference.gone)
     drawn = np.unique(draws[difference.both])[:lacking]
     corrected = sum(int(np.count_nonzero(records)) for records in difference.changed.values())

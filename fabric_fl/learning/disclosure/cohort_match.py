@@ -44,9 +44,8 @@ class PatientNumbers:
 def compare_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Verdict:
     """Judge from hashed patient numbers (IDs) whether two tables hold the same people.
 
-    The verdict is `SAME_NUMBERS` if at least half of the smaller table's numbers occur in the other table. Otherwise it
-    is `OTHERS` (different people), or `UNKNOWN` if a table has no such numbers or the two use different kinds of
-    number.
+    The verdict is `SAME_NUMBERS` if at least half of the smaller table's IDs occur in the other table. Otherwise it is
+    `OTHERS` (different people), or `UNKNOWN` if a table has no IDs or the two use different kinds of ID.
     """
     if now is None or before is None:
         return Verdict.UNKNOWN
@@ -72,14 +71,14 @@ def compare_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
     verdict = Verdict.OTHERS if len(shared) > 1 else Verdict.UNKNOWN
     for ignored, own, earlier in _hashes_per_column_subset(now, before, shared):
         looked_up = own[sample]
-        distinguished = looked_up[_occurrences(looked_up, own) == 1]
+        distinguished = looked_up[_occurrences(looked_up, own) == 1]  # Only unique records can identify a person.
         if len(distinguished) < _MIN_UNIQUE_FRACTION * len(sample):
             if not ignored:  # Fewer columns cannot identify people either.
                 return Verdict.UNKNOWN
             verdict = Verdict.UNKNOWN if ignored == 1 else verdict
         elif (share := np.mean(_occurrences(distinguished, earlier) > 0)) >= _MIN_MATCH_FRACTION:
             chance = _chance_of_a_match(earlier)
-            if share >= chance + _MIN_MATCH_FRACTION * (1 - chance):
+            if share >= chance + _MIN_MATCH_FRACTION * (1 - chance):  # the same threshold, corrected for chance
                 return Verdict.SAME
             verdict = Verdict.UNKNOWN
     return verdict
@@ -99,6 +98,7 @@ def _hashes_per_column_subset(
     """For each subset of the shared columns, yield how many it omits and both tables' record hashes over it."""
     for ignored in range(min(_MAX_IGNORED_COLUMNS + 1, len(shared))):
         for names in combinations(shared, len(shared) - ignored):
+            # A combined hash is a sum that includes the patient ID's hash, which is subtracted to compare only values.
             yield ignored, now.combined_hashes(names) - now.people, before.combined_hashes(names) - before.people
 
 

@@ -122,10 +122,7 @@ class DifferencingGuard(AnalysisHistory):
         return True
 
     def newest(self, study: str) -> PastAnalysis | None:
-        """Return the organisation's most recent earlier analysis that may concern the same patients; None if none does.
-
-        `study` identifies the current analysis, which is skipped.
-        """
+        """Return the newest analysis other than `study` that may concern the same patients; None if there is none."""
         return next((each for each in self.others(study) if not self._patients.is_other_population(each)), None)
 
     def number(self, study: str, read: RecordHashes, least: int, tables: Mapping[str, int]) -> int:
@@ -143,6 +140,7 @@ class DifferencingGuard(AnalysisHistory):
                 as 1.
         """
         patients, lowest = self._patients, 1
+        # For each column, `new` marks the records whose value none of the analyses compared so far has read.
         new = {name: np.ones(len(read), np.bool_) for name in read.columns}
         others = [earlier for earlier in self.others(study) if not patients.is_other_population(earlier)]
         for earlier in sorted(others, key=lambda each: tables.get(each.task, 1)):

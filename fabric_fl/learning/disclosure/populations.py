@@ -1,8 +1,9 @@
 """Decide which earlier analyses concern the same patients, and ask the data manager if the data do not show it.
 
-The analyst names a question's population. A creator could evade the `DifferencingGuard` by inventing one, so each
-organisation checks whether its table holds patients of another population. If it does, or if the columns are
-inconclusive, the data manager is asked. "Yes" and "I do not know" both mean that the analyses are compared.
+The analyst names a question's population: the group of patients that it is about. Analyses of one population are
+compared to prevent differencing attacks. A task's creator could evade that by inventing a new population, so each
+organisation checks whether its table holds patients of another one. If it does, or if the columns are inconclusive, it
+asks its data manager, the person responsible for its data. Only the answer "no" keeps two populations apart.
 """
 
 from __future__ import annotations
@@ -76,29 +77,20 @@ class Patients:
 
     @classmethod
     def as_answered(cls, population: Population | None, private: Path, outcome: str = "") -> Self:
-        """Return a `Patients` for a population, with the stored answers on which other populations overlap with it.
-
-        A population is a named group of patients that an analysis is about. The answers were given by the person who
-        manages the organisation's data, and are read from the folder `private`. No table is read.
-        """
+        """Return a `Patients` for a population, with the stored answers on which other populations overlap with it."""
         answers = {} if population is None else _stored_answers(private).get(population.id, {})
         return cls(population, heading(outcome), answers=answers)
 
     @property
     def same_populations(self) -> frozenset[str]:
-        """The IDs of the other patient populations that share, or may share, patients with this analysis's population.
-
-        They come from the answers of the person who manages the organisation's data: every answer but "no" counts.
-        """
+        """The IDs of the other populations that share, or may share, patients with this analysis's population."""
         return frozenset(other for other, given in self.answers.items() if given["answer"] != _NO)
 
     def require_answers(self) -> None:
         """Raise an error if it is still open whether this analysis shares patients with an earlier one.
 
-        The error carries the questions that the person who manages the organisation's data has to answer.
-
         Raises:
-            SamePatientsError: Such a question is unanswered.
+            SamePatientsError: The data manager has not answered such a question.
         """
         if self.questions:
             raise SamePatientsError(self.questions)
@@ -176,10 +168,8 @@ class Patients:
 def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> Patients:
     """Return what is known about the overlap between a new analysis's patients and those of earlier analyses.
 
-    An analysis may name its population, the group of patients that it is about. If earlier analyses name other
-    populations, the person who manages the organisation's data may have to say whether they overlap. The result holds
-    that person's answers, stored earlier or passed with the table, and the questions that are still open. Nothing is
-    written to disk.
+    The result holds the data manager's answers, stored earlier or passed with the table, and the questions that are
+    still open. Nothing is written to disk.
 
     Raises:
         DataError: The table does not fit the schema.
@@ -202,7 +192,7 @@ def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> P
         is_found = not verdicts.isdisjoint({Verdict.SAME, Verdict.SAME_NUMBERS})
         if key in given:
             answers[other.id] = {"answer": given[key], "found": is_found}
-        elif is_found and not (known and known["found"]):
+        elif is_found and not (known and known["found"]):  # Ask again if an earlier "no" lacked this evidence.
             evidence = f"This table seems to hold patients of an earlier question about “{other.name}”."
             text = f"{evidence} Are they among these?"
             if Verdict.SAME not in verdicts:

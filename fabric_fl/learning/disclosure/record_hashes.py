@@ -23,7 +23,7 @@ from fabric_fl.learning.privacy.keys import own_key
 
 Hashes = npt.NDArray[np.uint64]
 
-_ODD = np.uint64(0x9E3779B97F4A7C15)
+_ODD = np.uint64(0x9E3779B97F4A7C15)  # Multiples of an odd number are all different modulo 2^64.
 _RECORD = "record"
 
 
@@ -140,7 +140,7 @@ class RecordHashes:
 
 
 def make_unique(hashes: Hashes) -> Hashes:
-    """Make hashes unique by mixing a running number into duplicates."""
+    """Make hashes unique by adding n * `_ODD` to the nth repeat, so that two tables' duplicates match one to one."""
     order = np.argsort(hashes, kind="stable")
     ordered = hashes[order]
     starts = np.flatnonzero(np.append(True, ordered[1:] != ordered[:-1])[: len(hashes)])

@@ -13,7 +13,7 @@ from typing import Any
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.layer_allowlist import check_architecture
 
-_ANY = object()
+_ANY = object()  # in the tables below: the setting may be dropped whatever its value
 _ONLY_3: Mapping[str, Any] = {
     "backward_layer": _ANY,  # Bidirectional builds this layer itself.
     "flash_attention": None,
@@ -43,10 +43,11 @@ _ONLY_2: Mapping[str, Any] = {
     "time_major": False,
     "value_shape": _ANY,
 }
+"""Settings that Keras 3 does not know, in the same form."""
 _SEEDED = {"GRU", "GRUCell", "LSTM", "LSTMCell", "MultiHeadAttention", "SimpleRNN", "SimpleRNNCell"}
 _RENAMED = {"InputLayer": ("batch_input_shape", "batch_shape"), "LeakyReLU": ("alpha", "negative_slope")}
 """What the same setting is called in Keras 2.14 and in Keras 3."""
-_GROUPED = {"Conv1D", "Conv2D", "Conv3D", "GroupNormalization"}
+_GROUPED = {"Conv1D", "Conv2D", "Conv3D", "GroupNormalization"}  # These keep `groups` in Keras 3.
 _SHAPES = ("query_shape", "key_shape", "value_shape")
 _ATTENDED = ("value", "key")
 """What the second and third input of MultiHeadAttention are called."""
@@ -158,7 +159,7 @@ def _to_keras_2(value: Any) -> Any:
         return {**value, "module": _MODELS[name], "registered_name": name, "config": _model_to_keras_2(name, config)}
     config = _drop_unknown_settings(config, _ONLY_3, name, "Keras 2.14")
     if name in _SEEDED:
-        config.pop("seed", None)
+        config.pop("seed", None)  # These layers have this setting only in Keras 3.
     if name == "ZeroPadding1D":
         config.pop("data_format", None)
     if name == "MultiHeadAttention":
@@ -233,6 +234,7 @@ def _to_keras_3(value: Any) -> Any:
 
 
 def _node_to_keras_3(node: list[Any]) -> dict[str, Any]:
+    """Convert a layer's inbound node to Keras 3. Each tensor's shape and type are placeholders for its origin."""
 
     def tensor(place: Any) -> Any:
         if not (isinstance(place, list) and len(place) == 3 and isinstance(place[0], str)):

@@ -47,10 +47,7 @@ def with_fingerprint(architecture: str, model: Any) -> str:
 
 
 def reference_outputs(architecture: str) -> Array:
-    """Return the model's outputs for fixed test inputs, as stored in an architecture's JSON; empty if there are none.
-
-    The task's creator stores them with `with_fingerprint`, so that others can check that they build the same model.
-    """
+    """Return the model's outputs for fixed inputs, as stored in an architecture's JSON; empty if there are none."""
     return np.array(json.loads(architecture).get(_FIELD, {}).get("answers", ()))
 
 
@@ -70,7 +67,7 @@ def require_same_outputs(architecture: str, model: Any) -> None:
         return
     library, expected = _parse_fingerprint(said)
     answers = _probe_outputs(described, model)
-    distance = 0.0 if answers is None else expected.distance(answers)
+    distance = 0.0 if answers is None else expected.distance(answers)  # A model that rejects the inputs passes.
     if distance > OUTPUT_TOLERANCE:
         trainer = "TFFTrainer" if library.startswith("Keras 2") else "KerasTrainer"
         raise ModelError(
@@ -135,7 +132,7 @@ def synthetic_inputs(described: Mapping[str, Any], model: Any) -> Array:
     first = model.inputs[0]
     shape = tuple(_VARIABLE_AXIS_LENGTH if size is None else int(size) for size in first.shape[1:])
     inputs = Probe(shape, min(known, default=None)).inputs()
-    if ends and shape:
+    if ends and shape:  # The last third of the second input becomes padding, so that masks affect the outputs.
         inputs[1, shape[0] - shape[0] // 3 :] = ends[0]
     return inputs.astype(getattr(first.dtype, "as_numpy_dtype", first.dtype))
 

@@ -26,7 +26,7 @@ class Keras(DescribedLibrary):
         return KerasWeights(model)
 
     def is_data(self, thing: Any) -> bool:
-        return hasattr(thing, "on_epoch_end")
+        return hasattr(thing, "on_epoch_end")  # a `keras.utils.Sequence`, whose items are batches
 
     def count(self, data: Any) -> int | None:
         from fabric_fl.learning.own_code.examples import count_examples
@@ -50,7 +50,8 @@ class Keras(DescribedLibrary):
     ) -> None:
         from fabric_fl.learning.keras.step_check import require_same_training
 
-        # Training with noise ignores constraints, and any other server step than the mean would break them.
+        # Weight constraints such as `max_norm` hold only if the next model is the plain mean of the trained ones, and
+        # training with noise (differential privacy) ignores them.
         plain_means = [{"step": "fedavg", "learning_rate": rate} for rate in ("1", "1.0")]
         has_constraints = "privacy" not in spec and spec["server"] in plain_means
         settings = {} if optimizer is None else optimizer_fields(optimizer)

@@ -54,15 +54,15 @@ def require_same_training(
     Raises:
         ModelError: The weights differ after a step.
     """
-    keras = package_of(model)
+    keras = package_of(model)  # Only Keras 3 has `ops`, by which this module distinguishes it from Keras 2.
     try:
         build = build_keras_3_model if hasattr(keras, "ops") else build_keras_model
         rebuilt = build(described.architecture, described.initial)
-    except ModelError:  # The creator has been warned that this Keras cannot build it.
+    except ModelError:  # There is nothing to compare. `describe_keras_model` has already warned the user of this.
         return
     pairs = {name: pair for name, pair in paired_weights(model, rebuilt).items() if any(v.trainable for v in pair)}
     own, theirs = ([pair[side] for pair in pairs.values()] for side in (0, 1))
-    for variable in () if limits else theirs:
+    for variable in () if limits else theirs:  # The task ignores constraints, so the rebuilt model must too.
         variable._constraint = None
     if hasattr(keras, "ops"):  # A task propagates masks as Keras 2.14 does. That difference is intended, so remove it.
         passes_masks = {layer.name: layer.supports_masking for layer in model._flatten_layers()}
@@ -75,9 +75,9 @@ def require_same_training(
             steps = partial(_weights_after_training, own, mine), partial(_weights_after_training, theirs, other)
             step_check.require_same_steps(what, list(pairs), step_check.enlarged(start, factor), *steps)
 
-        if not is_from(optimizer, *_KERAS):
+        if not is_from(optimizer, *_KERAS):  # Plain SGD still shows whether the weight constraints agree.
             optimizer, fields = keras.optimizers.SGD(1.0), _PLAIN
-        for factor in (1, 10_000):
+        for factor in (1, 10_000):  # Large weights and gradients trigger constraints and gradient clipping.
             mine = partial(_take_synthetic_steps, model, own, partial(_unused_copy, optimizer), factor)
             other = partial(
                 _take_synthetic_steps,
@@ -91,9 +91,9 @@ def require_same_training(
         if without_state(described.architecture) is not None:
             return
         rebuilt.set_weights(described.initial.tensors.arrays())
-        _weights_after_training(own, lambda: None, start)
+        _weights_after_training(own, lambda: None, start)  # This only resets the user's weights.
         if distance_between(described.architecture, model, rebuilt) > OUTPUT_TOLERANCE:
-            return
+            return  # Steps must differ if outputs do, and `describe_keras_model` has already warned of that.
         x = synthetic_inputs(json.loads(described.architecture), rebuilt)
         try:
             shape = tuple(rebuilt(x, training=False).shape)

@@ -103,10 +103,7 @@ def save_keras(place: Path, task: Task, _number: int, model: ModelBlob, _state: 
 
 
 def make_portable(place: Path) -> None:
-    """Rewrite the configuration inside a `.keras` file from Keras 2.14 so that Keras 3 can load the file too.
-
-    The weights are not changed.
-    """
+    """Rewrite the configuration inside a `.keras` file from Keras 2.14 so that Keras 3 can load the file too."""
     with zipfile.ZipFile(place) as saved:
         parts = {part.filename: saved.read(part) for part in saved.infolist()}
     parts["config.json"] = json.dumps(portable_config(json.loads(parts["config.json"]))).encode()

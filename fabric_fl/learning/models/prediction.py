@@ -96,11 +96,7 @@ def predict_table(
 
 
 def takes_arrays(task: TrainingTask, records: Any) -> bool:
-    """Return whether the `records` passed for prediction are raw feature arrays, and not a table with named columns.
-
-    This holds if the task has no table schema, its kind of model accepts arrays, and `records` is not a dict, a path or
-    a database cursor.
-    """
+    """Return whether the `records` passed for prediction are raw feature arrays, and not a table with named columns."""
     is_table = isinstance(records, Mapping | str | os.PathLike) or hasattr(records, "fetchmany")
     return task.data is None and not is_table and bool(kind_of(task.kind).arrays)
 

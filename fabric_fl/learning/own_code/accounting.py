@@ -1,4 +1,10 @@
-"""Account for the arrays that updates omit: each is declared local, or is a counter, or `fit` must not change it."""
+"""Check that a user's training function `fit` does not change arrays of the model that updates omit.
+
+Such a change would never reach the other organisations. Two kinds of array may change: those that the task's creator
+has declared "local" to each organisation, and integer counters. Frozen weights, other integer arrays and vocabularies
+must stay constant and equal the creator's, of which the task stores short checksums. A `Part` is one array with its
+name and role. "Tied" weights are one tensor under several names.
+"""
 
 from __future__ import annotations
 
@@ -40,9 +46,9 @@ def short_checksum(part: Part) -> str:
 
 
 def unlike_the_creators(parts: Sequence[Part], checksums: str, roles: Collection[Role]) -> list[Part]:
-    """Return the arrays with these roles whose values the task's creator does not have.
+    """Return the arrays with these roles whose checksum is not among the creator's, which `checksums` concatenates.
 
-    Nothing is compared if the task has checksums of another number of arrays, or none, as in earlier versions.
+    The result is empty if the task has no checksums, or not as many as there are arrays to compare.
     """
     known = [checksums[start : start + _DIGITS] for start in range(0, len(checksums), _DIGITS)]
     compared = [part for part in parts if part.is_compared]
@@ -61,8 +67,7 @@ class Account:
     """Checks around each call of a user's `fit` what it does to the arrays that are not sent.
 
     Args:
-        checksums: The task's checksums of the creator's arrays. A task of an earlier version has none, and all its
-            integer arrays are local.
+        checksums: The task's checksums of the creator's arrays. If it has none, `fit` may change any integer array.
         caller: How error messages name the user's `fit`.
 
     Attributes:
@@ -82,7 +87,7 @@ class Account:
 
         Args:
             parts: Returns the model's arrays as they are at that moment.
-            watch: Watches one array.
+            watch: Called with each array before the block; returns the function that detects a change afterwards.
             on_unlike: Called with a constant integer array or vocabulary that differs from the creator's; None if
                 these are not to be compared.
 
@@ -96,7 +101,7 @@ class Account:
         counts = {place: _copy_of_counts(before[place]) for place in watches}
         try:
             yield
-        finally:  # A watch undoes harmless changes, so that the same call can continue after an interruption.
+        finally:  # These functions may undo harmless changes, such as a cast, which is also needed after an error.
             after = parts()
             changed = {place for place, has_changed in watches.items() if has_changed(after[place])}
         self.changed_local |= {place for place in changed if after[place].role is Role.LOCAL}
@@ -116,6 +121,7 @@ class Account:
             )
 
     def _is_watched(self, place: int, part: Part) -> bool:
+        """Return whether an array is checked for changes. One that has proved to be a counter no longer is."""
         is_compared = part.is_compared and bool(self._checksums) and place not in self._counters
         return is_compared or part.role in (Role.FROZEN, Role.LOCAL)
 
@@ -150,7 +156,7 @@ def _copy_of_counts(part: Part) -> Array | None:
 
 
 def _has_counted(before: Array | None, part: Part) -> bool:
-    """Return whether a changed integer array is a counter: no element has fallen, or it is a random key of JAX."""
+    """Return whether a changed integer array is a counter: no element has fallen, or it is uint32 (a JAX key)."""
     if before is None or before.dtype.kind == "b" or before.shape != part.shape:
         return False
     return before.dtype == np.uint32 or bool((as_array(part.value) >= before).all())

@@ -40,8 +40,6 @@ class Unsent:
 class Architecture:
     """The description of a model that organisations train with their own code, stored as the task's `architecture`.
 
-    It describes only the model's arrays, and neither contains nor names any code.
-
     Attributes:
         frozen: SHA-256 of the frozen weights; empty if there are none.
         statistics: Indices of the arrays in an update that are running statistics, as in BatchNorm.

@@ -44,6 +44,7 @@ class ArrayWeights(Weights):
     """
 
     def __init__(self, model: Any, library: ArrayLibrary) -> None:
+        # The original model and its arrays show the nesting and types with which each later model is built.
         self._library, self._template, self._first = library, model, dict(library.arrays(model))
         super().__init__(model, [Part(name, leaf, _classify_array(name, leaf)) for name, leaf in self._first.items()])
 
@@ -53,7 +54,7 @@ class ArrayWeights(Weights):
             part.name: arrays[place] if place in arrays else as_array(part.value)
             for place, part in enumerate(self.parts)
         }
-        self.hand_over()
+        self.hand_over()  # This frees the old arrays before the new ones are made.
         typed = {name: array_like(leaf, values[name]) for name, leaf in self._first.items()}
         self._take(self._library.with_arrays(self._template, typed))
 
@@ -70,6 +71,7 @@ class ArrayWeights(Weights):
         return trained
 
     def _take(self, model: Any) -> None:
+        """Make `model` the current one; raise TrainerError if its arrays have other names than the original's."""
         values = self._library.arrays(model)
         if odd := sorted(values.keys() ^ self._first.keys()):
             raise TrainerError(

@@ -34,7 +34,7 @@ _SEEDS = 2**31  # Every library accepts a seed below this.
 
 
 class OwnCodeTrainer(ABC):
-    """A trainer that calls an organisation's own code, for one task of the kind `weights`.
+    """A trainer for a task that shares only weights (the kind `weights`): each organisation brings its training code.
 
     Attributes:
         task: The task's record.
@@ -42,7 +42,7 @@ class OwnCodeTrainer(ABC):
         own_code_of: The organisation's name, with which error messages refer to its functions.
     """
 
-    corrects_drift = True  # `check` rejects the task if the user's model cannot do this.
+    corrects_drift = True  # It offers FedProx and SCAFFOLD. `check` rejects them if the user's model cannot use them.
     runs_own_code = True
 
     def __init__(self, task: Task, site: Site) -> None:
@@ -70,10 +70,7 @@ class OwnCodeTrainer(ABC):
         """Check the user's model against the task's; return whether it supports FedProx's or SCAFFOLD's loss term."""
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Check before the first round that the user's model and the result of their `evaluate` suit the task.
-
-        A fault is thus found before any other organisation waits for this one.
-        """
+        """Check before the first round that the user's model and the result of their `evaluate` suit the task."""
         if not self._has_penalty(model) and task.algorithm is not None:
             raise ModelError(
                 f"{task.id} trains with {task.algorithm}, for which `fit` needs `job.penalty()`, and only the `fit` of "
@@ -147,7 +144,7 @@ class OwnCodeTrainer(ABC):
     def _evaluate_and_check_metrics(self, task: TrainingTask, model: ModelBlob) -> dict[str, float] | None:
         """Run the user's `evaluate` and return its validated metrics; None without a holdout.
 
-        Scores are differences of losses, so all evaluations of a round have the same seed.
+        Updates are scored by comparing losses, so all evaluations of a round must draw the same random numbers.
         """
         seed = self._seed_outside_rounds if task.evaluation_seed is None else task.evaluation_seed % _SEEDS
         with seeded(seed):
@@ -188,8 +185,8 @@ class OwnCodeTrainer(ABC):
     def _require_change(self, task: TrainingTask, delta: Sequence[Array]) -> None:
         """Raise TrainerError if the user's `fit` has never changed a trained weight, in this round or an earlier one.
 
-        Once it has, a round without change is allowed, because `fit` may keep its best epoch, unless `fit` has
-        stopped taking steps.
+        After that, a round without change is allowed, because `fit` may restore its initial weights as the best ones.
+        It is still an error if `fit` has also stopped taking optimizer steps.
         """
         statistics = set(self._architecture.statistics)
         trained = [array for place, array in enumerate(delta) if place not in statistics] or delta

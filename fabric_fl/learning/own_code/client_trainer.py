@@ -1,6 +1,7 @@
-"""A trainer that wraps a user's client object with the interface of Flower's `NumPyClient`.
+"""A trainer that wraps a user's client object with the interface of Flower's `NumPyClient`, without importing Flower.
 
-Flower is not imported.
+The client exchanges a list of all its arrays, but updates omit some: counters, arrays that stay local, and second names
+of shared ("tied") weights. This trainer inserts these "unsent" arrays into the list, and removes them after `fit`.
 """
 
 from __future__ import annotations
@@ -91,6 +92,7 @@ class ClientTrainer(OwnCodeTrainer):
         self._local |= self._local_arrays.stored(before=task.round)
         parameters, integers = self.module(task, model), self._architecture.integers
         expected, parts = len(parameters), self._unsent_parts(parameters)
+        # Constant arrays must equal the creator's. That is checked until `fit` has first changed the weights.
         is_compared = len(self.task.trainers) > 1 and not self.site.metrics.has_update()
         with self._account.around_fit(lambda: parts, watch_array, _raise_unlike if is_compared else None):
             trained, count, metrics = self._call_client_method("fit", parameters, task, "parameters")
@@ -112,7 +114,7 @@ class ClientTrainer(OwnCodeTrainer):
         for place, unsent in self._unsent.items():
             if place in self._architecture.local:
                 role = Role.LOCAL
-            else:  # Any other array is the second name of a weight, or a metric's state. Both are ignored.
+            else:  # A tied weight or a float array gets the role METRIC, whose changes are not checked.
                 role = Role.INTEGER if unsent.tied_to is None and parameters[place].dtype.kind != "f" else Role.METRIC
             parts[place] = Part(f"{place}", parameters[place], role)
         return parts
@@ -159,11 +161,7 @@ class ClientTrainer(OwnCodeTrainer):
         return self._local[place]
 
     def _parameter_from_client(self, place: int) -> Array:
-        """Call the Flower-style client's `get_parameters`, and return a copy of the array at index `place`.
-
-        This gives the initial value of an array that is never sent in updates, such as an integer counter, if the task
-        on the ledger does not hold it. Raise ModelError if the client has no such array.
-        """
+        """Return a copy of the array at index `place` of the client's `get_parameters`, or raise ModelError."""
         with self.site.calling("get_parameters"):
             own = self._client.get_parameters({}) if hasattr(self._client, "get_parameters") else []
         if not 0 <= place < len(own):

@@ -40,7 +40,7 @@ def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:
     Raises:
         DataError: The data cannot be split, or nothing is left to train on.
     """
-    can_split = _library_of_data(data).can_split(data) and not hasattr(data, "element_spec")
+    can_split = _library_of_data(data).can_split(data) and not hasattr(data, "element_spec")  # no tf.data.Dataset
     if not (count := count_examples(data) if can_split else None):
         raise _cannot_split_error(data)
     columns = list(_columns(data, count))
@@ -73,7 +73,7 @@ def _candidate_counts(data: Any) -> list[int]:
         )
         inner = _shared_example_counts(data) if are_columns else []
         return [*inner, len(data)] if len(data) <= _MAX_COLUMN_ARRAYS else [len(data), *inner]
-    if hasattr(data, "element_spec"):
+    if hasattr(data, "element_spec"):  # a tf.data.Dataset
         return _count_tf_dataset(data)
     count = _library_of_data(data).count(data)
     return [] if count is None else [count]

@@ -1,4 +1,9 @@
-"""A trainer that calls the user's own functions `fit(model, job)` and `evaluate(model, data)`."""
+"""A trainer that calls the user's own functions `fit(model, job)` and `evaluate(model, data)`.
+
+In each round, it loads the committed weights into the user's model, calls `fit`, and reads the weights back. Arrays
+that the task declares "local" are never sent, and are kept on disk between rounds. The user passes the model itself, or
+a "builder": a function that creates it.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +57,7 @@ class FitTrainer(OwnCodeTrainer):
         DataError: The examples cannot be counted, or a share cannot be held out.
     """
 
-    adds_noise = True  # `check` rejects the task if the user's model cannot do this.
+    adds_noise = True  # It offers differential privacy. `check` rejects that if the user's model cannot use it.
 
     def __init__(
         self,
@@ -161,11 +166,13 @@ class FitTrainer(OwnCodeTrainer):
         first = [_as_loaded(part, array) for array, part in zip(self._load(weights, model), weights.sent, strict=True)]
         log, steps = partial(self.site.metrics.log, task.round), weights.optimizer_steps()
         job = Job.of(task, seed, weights.device, data=self._data, organisation=self.site.name, log=log, examples=count)
+        # Constant arrays are compared with the creator's until `fit` first changes the weights, unless all
+        # organisations are known to use the same model.
         is_compared = not (self._is_model_shared or self.site.metrics.has_update())
         with self._account.around_fit(lambda: weights.parts, weights.watch, self._on_unlike if is_compared else None):
             weights.train(self._call_fit, job, task)
         weights.require_algorithm(count)
-        if weights.optimizer_steps() not in (0, steps):
+        if weights.optimizer_steps() not in (0, steps):  # The model's own optimizer (Keras) has taken a step.
             self._idle_fit.note_step()
         self._local_arrays.save(task.round, weights.parts, self._account.changed_local)
         return first, weights.hand_over(), count
@@ -176,9 +183,10 @@ class FitTrainer(OwnCodeTrainer):
         return values
 
     def _on_unlike(self, part: Part) -> None:
-        """Stop, because a constant array differs from the creator's; only warn if it follows from the seed.
+        """Raise ModelError for a constant array that differs from the creator's, or only warn if a builder draws it.
 
-        A function that builds the model runs with the same seed everywhere, so all organisations that use it agree.
+        Each organisation runs its builder with the seed 0, so all that use the same builder agree on such an array. It
+        is recognised because the seed 0 reproduces it and the seed 1 does not.
         """
         assert self._weights is not None
         place = [own.name for own in self._weights.parts].index(part.name)
@@ -201,7 +209,7 @@ class FitTrainer(OwnCodeTrainer):
         with self.site.calling("fit"):
             returned = self._fit(model, job)
         if self._is_share and "data" not in read:
-            self._is_share = False
+            self._is_share = False  # so that the warning appears only once
             warn_of_unread_share()
         return returned
 
@@ -248,7 +256,7 @@ class FitTrainer(OwnCodeTrainer):
 
 
 def _as_loaded(part: Part, committed: Array) -> Array:
-    """Return the values of an array that was given `committed`. They differ if the model has fewer bits."""
+    """Return an array's values after loading `committed`. A float16 model rounds them, which must not be sent."""
     loaded = as_array(part.value)
     return committed if np.array_equal(loaded, committed) else np.array(loaded, np.float32)
 

@@ -11,7 +11,7 @@ from fabric_fl.learning.errors import TrainerError
 
 
 class IdleFitCheck:
-    """Tells a `fit` that no longer trains from one that trains and then keeps its initial weights as the best."""
+    """Counts optimizer steps, to distinguish a `fit` that no longer trains from one that restores its first weights."""
 
     def __init__(self) -> None:
         self._has_stepped = self._has_ever_stepped = False

@@ -70,10 +70,7 @@ class Job:
 
 
 def track_reads(job: Job) -> tuple[Job, set[str]]:
-    """Return a proxy for the `job` argument of a user's `fit`, and a set that collects the attribute names it reads.
-
-    The caller can thus warn if `fit` never reads `job.data`.
-    """
+    """Return a proxy for the `job` argument of a user's `fit`, and a set that collects the attribute names it reads."""
     read: set[str] = set()
 
     class Watched(Job):

@@ -34,7 +34,7 @@ class KerasWeights(Weights):
         ModelError: The model is not built.
     """
 
-    has_stable_names = False
+    has_stable_names = False  # Keras numbers layers anew in each model: dense, dense_1, …
 
     def __init__(self, model: Any) -> None:
         self._layers = list(model._flatten_layers())
@@ -60,7 +60,8 @@ class KerasWeights(Weights):
         for place, array in arrays.items():
             self.parts[place].value.assign(array)
         for layer in self._layers:
-            if hasattr(layer, "adapt") and hasattr(layer, "finalize_state"):  # It computes with copies of its weights.
+            # Preprocessing layers such as Normalization compute with copies of their weights, which this refreshes.
+            if hasattr(layer, "adapt") and hasattr(layer, "finalize_state"):
                 layer.finalize_state()
 
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> None:
@@ -98,7 +99,9 @@ class KerasWeights(Weights):
             for place, state in enumerate(states):
                 state.assign(np.array([(seed + place) % 2**31, 0], state.dtype))
         elif self._rewinds != (rewinds := TENSORFLOW_SEEDS.rewinds()):
-            self._rewinds, self.model.train_function = rewinds, None  # Keras 2 traces it again, with this seed.
+            # TensorFlow's kernel cache was cleared, so the compiled training function of Keras 2 would repeat earlier
+            # random numbers. Without that function, Keras compiles a new one with this round's seed.
+            self._rewinds, self.model.train_function = rewinds, None
 
     def _take_weights(self, other: KerasWeights) -> None:
         """Copy the weights of another model that `fit` has returned, such as a copy of its best epoch."""

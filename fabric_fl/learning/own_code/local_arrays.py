@@ -1,4 +1,7 @@
-"""Keep the arrays that `weights_of` declares local in the private folder, so that they survive a restart."""
+"""Store a model's "local" arrays, which each organisation trains but never sends, so that they survive a restart.
+
+They are saved in the organisation's private folder after each round, under the number of the model that it trained.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +23,8 @@ from fl_chaincode.records import Task
 class LocalArrays:
     """The local arrays that a user's `fit` has changed, by their positions in the model.
 
-    A `LocalState` holds only finite float32 values. So each array is stored as the bytes of its .npy file, two in a
-    value, which keeps any type exactly.
+    A `LocalState` holds only finite float32 values. So each array is stored as the bytes of its .npy file, read as
+    16-bit integers, which float32 holds exactly. That preserves any type.
 
     Args:
         state: The store in the private folder; None to store nothing.

@@ -47,8 +47,8 @@ def weights_of(model: Any, *, send: Patterns = (), statistics: Patterns = (), lo
             plain list of arrays, as a Flower-style client uses.
         send: Names of further arrays to average, or patterns such as `"backbone.*"`: a layer that `fit` unfreezes, or
             a moving-average teacher. The arrays of a list have the names `"0"`, `"1"` and so on.
-        statistics: Arrays that get the plain mean under every server step. Running statistics that have their usual
-            names need not be listed.
+        statistics: Arrays that are only averaged, without the server optimiser's momentum or scaling. Running
+            statistics that have their usual names need not be listed.
         local: Arrays that stay in each organisation, and may differ and change there.
 
     Returns:
@@ -161,7 +161,7 @@ def _portable_patterns(weights: Weights, given: dict[str, Patterns]) -> dict[str
     listed = {choice: [patterns] if isinstance(patterns, str | int) else patterns for choice, patterns in given.items()}
     chosen = {choice: tuple(map(str, patterns)) for choice, patterns in listed.items() if patterns}
     require_patterns(weights.parts, chosen)
-    if weights.has_stable_names:
+    if weights.has_stable_names:  # Otherwise, as in Keras, names are replaced by positions such as `#3`.
         return chosen
     return {
         choice: tuple(f"#{place}" for pattern in patterns for place in matching(weights.parts, pattern))

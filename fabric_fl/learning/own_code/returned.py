@@ -1,4 +1,8 @@
-"""Recognise weights in what a user's `fit` returns, so that they are either taken or reported."""
+"""Recognise weights in the return value of a user's training function `fit`.
+
+`fit` normally trains its model in place, but the caller also loads a returned model or list of weights. Weights in any
+other form are ignored, which deserves a warning.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,9 @@ class IgnoredWeightsCheck:
         self._has_warned = False
 
     def note(self, returned: Any, own: Sequence[Any], model_class: type) -> None:
-        """Warn if the returned value holds other values for the largest of the model's trained arrays.
+        """Warn if `returned` has an array in the shape of the model's largest weight, but with other values.
+
+        Only the largest shape is tested, because a metric or history is unlikely to have it by chance.
 
         Args:
             returned: What `fit` has returned.

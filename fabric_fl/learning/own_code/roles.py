@@ -1,4 +1,8 @@
-"""The role of each of a model's arrays in training, and the patterns with which a task's creator changes it."""
+"""The role of each of a model's arrays in training, and the patterns with which a task's creator changes it.
+
+The creator calls `weights_of(model, send=…, statistics=…, local=…)` with glob patterns of array names. These select
+further arrays to average, arrays to average without the server optimiser, and arrays that each organisation keeps.
+"""
 
 from __future__ import annotations
 
@@ -20,13 +24,13 @@ class Role(Enum):
     """How one of a model's arrays is treated in training, and so whether it is sent in updates."""
 
     TRAINED = auto()
-    STATISTIC = auto()  # It is sent, and gets the plain mean under every server step.
+    STATISTIC = auto()  # It is sent and averaged without the server optimiser, as BatchNorm's running mean is.
     FROZEN = auto()  # It is not sent, must be the same everywhere, and must not change.
     INTEGER = auto()  # It is not sent. It is either a counter, or the same everywhere and constant.
     VOCABULARY = auto()  # It is not among the library's weights, and must be the same everywhere and constant.
     LOCAL = auto()  # The task's creator has declared that it stays in each organisation.
     METRIC = auto()  # It is the state of a metric, and no part of the model.
-    TIED = auto()  # It is another name of an earlier one.
+    TIED = auto()  # It is the same tensor as an earlier array, under a second name.
 
 
 class Part(NamedTuple):
@@ -123,5 +127,6 @@ def require_patterns(parts: Sequence[Part], chosen: Mapping[str, Sequence[str]])
 def _chosen_role(part: Part, choice: str) -> Role:
     if choice == "local":
         return Role.LOCAL
+    # Integers are only averaged too, because momentum or an adaptive step makes no sense for them.
     is_statistic = choice == "statistics" or part.role in (Role.STATISTIC, Role.INTEGER)
     return Role.STATISTIC if is_statistic or is_running_statistic(part.name) else Role.TRAINED

@@ -63,7 +63,7 @@ class TorchWeights(Weights):
         self.model.train()
         frozen = {part.name.rpartition(".")[0] for part in self.parts if part.role is Role.FROZEN}
         statistics = {part.name.rpartition(".")[0] for part in self.sent if part.role is Role.STATISTIC}
-        for name, layer in self._net.named_modules():
+        for name, layer in self._net.named_modules():  # A frozen BatchNorm must not update its running statistics.
             if name in frozen - statistics and getattr(layer, "running_mean", None) is not None:
                 layer.eval()
         penalty = Penalty(task, [part.value for part in self.sent])
@@ -133,7 +133,7 @@ def _classify_module_tensors(net: Any) -> Iterator[Part]:
             role = Role.TRAINED if name in trained and tensor.is_floating_point() else Role.FROZEN
         elif not tensor.is_floating_point():
             role = Role.INTEGER
-        else:  # An attention mask holds infinity, which cannot be sent.
+        else:  # A float buffer is sent if its layer is trained, unless it holds infinity, as an attention mask does.
             learns = not trained.isdisjoint(_parameters_near_buffer(name, named)) and bool(tensor.isfinite().all())
             role = Role.STATISTIC if learns else Role.FROZEN
         seen.add(id(tensor))

@@ -60,7 +60,7 @@ class Weights(ABC):
         """
 
     def hand_over(self) -> list[Any]:
-        """Return the tensors that updates contain. Load the model again before it is used."""
+        """Return the tensors that updates contain. A subclass may then drop its model, so call `load` before reuse."""
         return [part.value for part in self.sent]
 
     def watch(self, part: Part) -> Callable[[Part], bool]:
@@ -76,10 +76,7 @@ class Weights(ABC):
         return "own code gets noise from `job.private`, which needs a `torch.nn.Module`"
 
     def require_algorithm(self, examples: int) -> None:  # noqa: B027 - Without a penalty, there is no algorithm.
-        """Raise an error if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD.
-
-        This default does nothing. Subclasses that support these algorithms override it.
-        """
+        """Raise an error if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD."""
 
     def copy(self) -> Any:
         """Return an independent copy of the model. It raises whatever the library raises."""
@@ -140,7 +137,7 @@ class Weights(ABC):
 
 
 def _is_replaced(part: Part) -> bool:
-    """Return whether this is a random head that peft has replaced and keeps, and which computes nothing."""
+    """Return whether the PEFT library has replaced this weight by a trainable copy. It is unused, so it may differ."""
     return ".original_module." in part.name
 
 
@@ -154,10 +151,7 @@ def without_index(name: str) -> str:
 
 
 def shape_difference(shapes: Sequence[tuple[int, ...]], layout: Layout) -> str:
-    """Return a phrase for error messages on how the shapes of a model's weights differ from the task's; "" if equal.
-
-    An example is "3 arrays of weights to send, and the task has 4".
-    """
+    """Return a phrase for error messages on how the shapes of a model's weights differ from the task's; "" if equal."""
     if len(shapes) != len(layout.shapes):
         return f"{len(shapes)} arrays of weights to send, and the task has {len(layout.shapes)}"
     for name, own, wanted in zip(layout.names, shapes, layout.shapes, strict=True):

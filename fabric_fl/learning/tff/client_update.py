@@ -20,8 +20,8 @@ from fabric_fl.learning.tff.runtime import loop, tensorflow, without_autograph
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.specification import SCAFFOLD
 
-# Within a loop's body TensorFlow rewrites a division by a square root into a product with its reciprocal, which rounds
-# differently. In a data set's function, where TFF's loop runs, it does not. Only Adagrad divides like that.
+# These optimizers divide by a square root. In a `tf.while_loop`, TensorFlow multiplies by the reciprocal instead, which
+# rounds differently. So their steps run in `Dataset.reduce`, as in TFF.
 _DIVIDE_BY_A_ROOT = frozenset({"adagrad"})
 
 
@@ -234,7 +234,7 @@ def generator_states(seed: int, client: int, count: int) -> Array:
     states = np.zeros((count, 3), np.int64)
     for index in range(count):
         key = np.random.SeedSequence((seed, client, index)).generate_state(1, np.uint64)
-        states[index, 2] = int(key[0]) >> 1
+        states[index, 2] = int(key[0]) >> 1  # The state of TensorFlow's Philox generator: two counters, then the key.
     return states
 
 

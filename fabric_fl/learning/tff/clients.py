@@ -134,10 +134,7 @@ class Clients:
         return True
 
     def warn_of_batches(self, size: int) -> None:
-        """Warn if one of the organisation's `tf.data.Dataset`s has a batch size other than the task's `size`.
-
-        The batch sizes are known only after `Clients.fit` has read the data sets.
-        """
+        """Warn if one of the organisation's `tf.data.Dataset`s that `fit` has read has another batch size."""
         own = {dataset.batch_size for dataset in self._datasets.values()} - {None, size}
         if own:
             logger.warning(

@@ -152,10 +152,7 @@ class DPSGDRunner:
         return [tf.reshape(gradient, variable.shape) for gradient, variable in zip(sums, variables, strict=True)]
 
     def _of_batches(self, drawn: Any, *data: Any) -> list[Any]:
-        """Return the float64 sum of the clipped gradients of the records at the indices `drawn`, for DP-SGD.
-
-        The records are processed in batches, with one forward and backward pass per batch.
-        """
+        """Return the float64 sum of the clipped gradients of the records at the indices `drawn`, batch by batch."""
         tf = tensorflow()
         total = [tf.zeros(variable.shape, tf.float64) for variable in self._update.trained]
 
@@ -263,10 +260,7 @@ def _kernel_inputs(layer: Any, inputs: Any) -> Any:
 
 
 def _by_position(values: Any) -> Any:
-    """Reshape a layer's values `[n, …, width]` to float64 `[n, positions, width]`, flattening the middle axes.
-
-    The positions are, for example, the pixels of an image or the steps of a sequence.
-    """
+    """Reshape a layer's values `[n, …, width]` to float64 `[n, positions, width]`, such as an image's pixels."""
     tf = tensorflow()
     places = math.prod(values.shape[1:-1]) if None not in values.shape[1:-1] else -1
     return tf.cast(tf.reshape(values, (tf.shape(values)[0], places, values.shape[-1])), tf.float64)

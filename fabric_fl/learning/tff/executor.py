@@ -1,8 +1,9 @@
 """Local training in TensorFlow Federated's executor process, with weights and data passed through checkpoint files.
 
-The loop is a `tff.tensorflow.computation` and runs where TFF's client work does, so the bits are TFF's own. Weights,
-data and updates do not travel as arguments, which costs TFF seconds at 100 MB, but in TensorFlow checkpoints that the
-computation itself reads and writes.
+The loop runs as a computation of TensorFlow Federated (TFF), so its results are bit-identical to TFF's own training.
+Passing 100 MB as arguments would take seconds, so the computation reads weights and data from checkpoints, and writes
+the update to one. A "local client" is one of the data sets, such as a ward's, into which an organisation divides its
+data.
 """
 
 from __future__ import annotations
@@ -95,10 +96,7 @@ class Executor:
         return deltas
 
     def _data_of(self, index: int, client: Client) -> str:
-        """Return the path of the checkpoint file from which TFF's executor process reads a local client's examples.
-
-        The file is written first, unless it already holds these examples.
-        """
+        """Write a local client's examples to a checkpoint for the executor, unless it has them, and return its path."""
         path = str(self._folder / f"data{index}")
         if self._written.get(index) is not client.data:
             assert isinstance(client.data, tuple)  # streamed ones train in this process
@@ -118,7 +116,7 @@ class Executor:
             examples = [tf.ensure_shape(array, part.shape) for array, part in zip(read, spec, strict=True)]
             delta = update(initial, examples, Batches(order, starts, ends), None, options)
             with tf.control_dependencies([_save_checkpoint(target, delta)]):
-                return tf.size(starts)
+                return tf.size(starts)  # The value is unused. Returning one makes TFF wait for the checkpoint.
 
         text, indices = tf.TensorSpec((), tf.string), tf.TensorSpec((None,), tf.int64)
         numbers = OrderedDict((name, tf.TensorSpec((), tf.float32)) for name in self._options)

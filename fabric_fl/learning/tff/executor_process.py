@@ -81,15 +81,12 @@ def end() -> None:
 
 
 def _compile_once(computation: Any) -> Any:
-    """Compile a TFF computation under a lock, so that threads wait for one compilation instead of repeating it.
-
-    TFF's own cache of compiled computations serves only one execution context.
-    """
+    """Compile a TFF computation under a lock, so that threads wait for one compilation instead of repeating it."""
     with _compiling:
         return _compiled_quietly(computation)
 
 
-@lru_cache(maxsize=8)
+@lru_cache(maxsize=8)  # TFF's own cache of compiled computations serves only one execution context.
 def _compiled_quietly(computation: Any) -> Any:
     """Compile a TensorFlow Federated computation without TensorFlow's messages about searching for devices.
 

@@ -75,10 +75,7 @@ def _lazy_attribute(package: ModuleType, running: Running, name: str) -> Any:
 
 @contextmanager
 def stub_module(name: str, function: str) -> Iterator[None]:
-    """Replace a module by a stub until the block ends. Calling the stub's `function` imports the real module.
-
-    Reading any other attribute of the stub imports the real module, too.
-    """
+    """Replace a module by a stub in the block. Calling `function` or reading another attribute imports the real one."""
     spec = find_spec(name) if name not in sys.modules else None
     if spec is None:
         yield

@@ -1,4 +1,8 @@
-"""Convert Keras models to and from a task's description, and build the loss and optimizer for TFF."""
+"""Convert Keras models to and from a task's description, and build loss and optimizer for TensorFlow Federated (TFF).
+
+A task's creator describes its model as JSON in the format of Keras 2.14, with the initial weights. Each organisation
+rebuilds the model from that description, so no code is exchanged.
+"""
 
 from __future__ import annotations
 
@@ -91,12 +95,15 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         raise ModelError(message, code="FL-MODEL-SHAPE", remedy=error.remedy) from error
     if built is not None:
         built.set_weights(initial.tensors.arrays())
+        # A task's model follows Keras 2.14, from which Keras 3 differs in `hard_sigmoid` and in passing on masks. That
+        # is intended, so a difference from the outputs of the user's model only causes a warning.
         distance = distance_between(architecture, model, built)
         if distance > OUTPUT_TOLERANCE:
             logger.warning(
                 "in a task, this model's outputs differ by %.2g%%, because `hard_sigmoid` and masks follow Keras 2.14",
                 100 * distance,
             )
+        # The fingerprint is the outputs for fixed inputs, with which each organisation checks its rebuilt model.
         architecture = with_fingerprint(architecture, built)
         warn_of_logits(loss, reference_outputs(architecture))
     return ModelDescription(KIND, architecture, loss, initial)
@@ -127,6 +134,7 @@ def _with_constant_normalisations(architecture: str, model: Any) -> tuple[str, s
 
 
 def _rebuild_from_architecture(architecture: str, model: Any) -> Any:
+    """Build the model as a trainer would, in the Keras version of `model`; warn and return None if that fails."""
     try:
         if not is_of_keras_3(json.loads(model.to_json())):
             return _keras_model_from_json(architecture)
@@ -159,12 +167,12 @@ def paired_weights(model: Any, rebuilt: Any) -> dict[str, tuple[Any, Any]]:
     pairs: dict[str, tuple[Any, Any]] = {}
     for (name, own), other in zip(named, rebuilt.weights, strict=True):
         shown = name.removesuffix(":0")
-        pairs[f"{shown} ({len(pairs)})" if shown in pairs else shown] = own, other
+        pairs[f"{shown} ({len(pairs)})" if shown in pairs else shown] = own, other  # Names can repeat; keys must not.
     return pairs
 
 
 def _weight_name(variable: Any) -> str:
-    return str(getattr(variable, "path", variable.name))  # Keras 3 has paths
+    return str(getattr(variable, "path", variable.name))  # In Keras 3, only `path` includes the layer's name.
 
 
 def build_keras_model(architecture: str, weights: ModelBlob | None = None) -> Any:
@@ -199,7 +207,7 @@ def build_keras_model(architecture: str, weights: ModelBlob | None = None) -> An
 
 
 class _ShapeGuard:
-    """Let Keras create only variables of the given shapes, each once, which bounds the memory of a model.
+    """Let Keras create only variables of the given shapes, each once, so a hostile architecture cannot exhaust memory.
 
     Building the model in a graph first to inspect its shapes would be simpler. But in graph mode Keras swaps some of
     its classes for the whole process, which breaks models that other threads build meanwhile.

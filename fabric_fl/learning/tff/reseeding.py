@@ -20,7 +20,7 @@ _SEEDS |= {"RandomDataset": 0, "RandomDatasetV2": 0}
 _GENERATOR = "RngReadAndSkip"  # of `tf.random.Generator`, which Keras's augmentation layers use
 _PYTHON = frozenset({"PyFunc", "EagerPyFunc"})
 _PARALLEL_MAP = "ParallelMapDatasetV2"
-_ENDING = frozenset({"TakeDataset", "TakeWhileDataset"})
+_ENDING = frozenset({"TakeDataset", "TakeWhileDataset"})  # operations that can end an endless data set
 
 
 class DatasetGraph:
@@ -87,13 +87,13 @@ def _is_random(node: Any) -> bool:
     if node.op in _SEEDS:
         # A shuffle that keeps its order may separate training from test data, so it must stay as it is.
         return "reshuffle_each_iteration" not in node.attr or bool(node.attr["reshuffle_each_iteration"].b)
-    return node.op == _GENERATOR or "seed2" in node.attr
+    return node.op == _GENERATOR or "seed2" in node.attr  # Stateful random operations have this attribute.
 
 
 def _repeats_for_ever(graph: Any) -> bool:
     """Return whether a `tf.data` pipeline is endless: it has a `repeat()` without a count, and no later `take`."""
     nodes = {node.name: node for node in graph.node}
-    waiting = [node for node in graph.node if node.op == "_Retval"]
+    waiting = [node for node in graph.node if node.op == "_Retval"]  # The search goes backwards from the output.
     while waiting:
         node = waiting.pop()
         if node.op == "RepeatDataset" and list(nodes[node.input[1]].attr["value"].tensor.int64_val) == [-1]:

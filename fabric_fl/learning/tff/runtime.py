@@ -100,15 +100,13 @@ def federated(part: str) -> Any:
 def tensorflow() -> Any:
     """Import and return TensorFlow without TensorFlow Federated, which is needed only for training.
 
-    Importing both would take about 50% longer.
-
     Raises:
         LearningUnavailableError: The library does not run on this platform, or is not installed.
     """
     require_platform()
     # Its C++ side writes pages about processors and GPUs to standard error, in the worker process too.
     os.environ.setdefault("TF_CPP_MIN_LOG_LEVEL", "3")
-    # TensorFlow leaves oneDNN off where a processor has no VNNI, and large layers then train at a third of the speed.
+    # oneDNN, Intel's library of fast kernels, is off by default on older processors. It triples large layers' speed.
     os.environ.setdefault("TF_ENABLE_ONEDNN_OPTS", "1")
     try:
         # TensorFlow takes this one function from JAX, to convert JAX's models; importing JAX takes a third of a second.

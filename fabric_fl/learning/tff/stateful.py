@@ -60,8 +60,7 @@ def require_batch_size(task: TrainingTask, keras_model: Any) -> None:
 def whole_batches(count: int, task: TrainingTask) -> list[npt.NDArray[np.int64]]:
     """Return the example indices of each training batch of a stateful recurrent model, for all epochs.
 
-    The examples are not shuffled, because the recurrent state carries over from one batch to the next. An incomplete
-    last batch is dropped.
+    The examples are not shuffled, because the state carries over between batches. An incomplete last batch is dropped.
 
     Raises:
         DataError: There are too few examples for one batch.

@@ -56,6 +56,7 @@ class _TaskModel:
         self.interface = Interface.of(self.keras, task.loss)
         self.stateless = without_state(task.architecture)
         # TFF's own model loses masks on the way to the loss, and would learn the padding.
+        # Random layers such as dropout cannot be seeded in the executor. Stateful layers train in this process too.
         is_plain = mask_of(self.keras.outputs[0]) is None and not random_sources(self.keras) and not self.stateless
         self.suits_executor = is_plain and task.algorithm != SCAFFOLD and task.privacy is None
         self.lock = threading.Lock()
@@ -170,8 +171,7 @@ class TFFTrainer(BaseTrainer):
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Train on each local client's data, and return the mean of their updates, weighted by numbers of examples.
 
-        A local client is one of the data sets into which the organisation has divided its data. Without
-        differential-privacy noise, equal arguments give bit-identical results.
+        Without differential-privacy noise, equal arguments give bit-identical results.
         """
         with self._lock:
             prepared = self._for_round(task, model, seed)

@@ -34,8 +34,6 @@ def is_tensor(thing: Any) -> bool:
 def unwrapped(model: Any) -> Unwrapped:
     """Return the underlying model, given a model, a function that builds one, or a result of TFF's `from_keras_model`.
 
-    The loss and metrics of a TensorFlow Federated wrapper are returned with its Keras model.
-
     Raises:
         ModelError: The argument is another kind of TensorFlow Federated object, from which no architecture can be read.
     """

@@ -22,7 +22,7 @@ def watch_tensor(net: Any, before: Part) -> Callable[[Part], bool]:
     """
     is_moved_by_forward = before.name.endswith(_MOVED_BY_FORWARD) or _has_max_norm(net, before.name)
     original = before.value.detach().clone() if is_moved_by_forward else before.value.detach()
-    known = _checksum(original)
+    known = _checksum(original)  # Without a clone, only this reveals a change in place.
 
     def has_changed(after: Part) -> bool:
         now = after.value.detach()
@@ -46,7 +46,7 @@ def is_cast_of(now: Any, original: Any) -> bool:
 
 
 def _has_max_norm(net: Any, name: str) -> bool:
-    """Return whether a tensor is the table of an embedding that shortens the rows which it looks up."""
+    """Return whether a tensor belongs to an embedding with `max_norm`, whose forward pass rescales rows in place."""
     try:
         return getattr(net.get_submodule(name.rpartition(".")[0]), "max_norm", None) is not None
     except AttributeError:  # A module may give its tensors other names than their attributes.

@@ -24,7 +24,7 @@ class PyTorch(DescribedLibrary):
     """PyTorch's modules, data sets and loaders."""
 
     required = {"input": "a PyTorch module needs the shape of one example; add for example input=(3, 32, 32)"}  # noqa: RUF012
-    is_model_kept = True
+    is_model_kept = True  # A task cannot hold a module's code, so the creator's process keeps the module.
 
     def is_model(self, thing: Any) -> bool:
         return hasattr(thing, "state_dict")
@@ -49,7 +49,7 @@ class PyTorch(DescribedLibrary):
         return None if _is_stream(data) else torch.utils.data.Subset(data, rows.tolist())
 
     def describe(self, model: Any, loss: str, fields: dict[str, Any]) -> ModelDescription:
-        given = fields.pop("input")
+        given = fields.pop("input")  # one example's shape; for integer inputs {"shape": …, "below": their upper limit}
         shape, below = (given["shape"], given.get("below")) if isinstance(given, Mapping) else (given, None)
         trained = () if "lora" in fields else trained_patterns(model)
         return describe_torch_model(

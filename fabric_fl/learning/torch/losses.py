@@ -1,7 +1,4 @@
-"""PyTorch implementations of the loss functions that a task can name.
-
-Outputs have their classes in the second axis.
-"""
+"""PyTorch implementations of the losses that a task can name. Outputs have their classes in the second axis."""
 
 from __future__ import annotations
 
@@ -29,7 +26,7 @@ class Loss:
         """Return the mean loss. With `weights` `[n]`, each example's loss is multiplied first, as in Keras."""
         targets = self.targets(outputs, labels)
         if not targets.is_floating_point() and bool((targets == IGNORED).all()):
-            return outputs.sum() * 0
+            return outputs.sum() * 0  # The mean over no labels would be NaN. This zero still supports `backward`.
         if weights is None:
             return self.mean(outputs, targets)
         each = torch.func.vmap(self.mean)(outputs[:, None], targets[:, None])

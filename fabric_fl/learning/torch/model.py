@@ -58,7 +58,7 @@ class TaskModule:
         require_module(net)
         self.called, net = net, unwrapped(net)
         self.net = net
-        self._takes_words = recipe.probe.high is not None
+        self._takes_words = recipe.probe.high is not None  # The inputs are integers, such as token indices.
         self._precision = _precision(net)
         names = [name for name, _ in net.named_parameters()]
         if recipe.lora is not None and not any("lora_" in name for name in names):
@@ -127,7 +127,7 @@ class TaskModule:
                 if name in self._kept:
                     buffer.copy_(self._kept[name])
             for (name, part), array in zip(self.parts(), model.tensors.arrays(), strict=True):
-                values = torch.from_numpy(array.copy())
+                values = torch.from_numpy(array.copy())  # Rounding in aggregation can make a variance negative.
                 part.copy_(values.clamp_(min=0) if name.endswith("running_var") else values)
 
     def outputs(self, features: Any) -> Any:
@@ -238,7 +238,7 @@ class TaskModule:
                 remedy="Build it as the task's creator does: `fabric-fl task show TASK --all` has its architecture.",
             )
         digest = self.digest()
-        if digest != recipe.frozen:  # An earlier version may have created the task.
+        if digest != recipe.frozen:  # The task's digest may also cover the layers that PEFT has replaced.
             digest = self.digest(with_replaced=True)
         require_same_module(recipe, digest, self.probe_outputs(recipe.probe))
 
@@ -353,10 +353,7 @@ def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
 
 
 def with_merged_adapters(net: Any) -> Any:
-    """Merge a PyTorch module's LoRA adapters into their layers, in place, and return the module.
-
-    It can then be saved and loaded like a module that never had adapters.
-    """
+    """Merge a PyTorch module's LoRA adapters into their layers, in place, and return the module."""
     for prefix, layer in list(net.named_modules()):
         if hasattr(layer, "merge") and hasattr(layer, "get_base_layer"):
             layer.merge()

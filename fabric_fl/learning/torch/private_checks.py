@@ -1,4 +1,8 @@
-"""Reject the modules, optimizers and losses with which `job.private` would give less privacy than it charges."""
+"""Reject the modules, optimizers and losses that would break the guarantee of DP-SGD in a user's PyTorch loop.
+
+The loop calls `job.private`, which clips each record's gradient with Opacus and adds noise. That protects a record only
+if it affects no other record's gradient, and if no gradient reaches the weights without noise.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ _PRIVATE_STATES: WeakKeyDictionary[Any, list[int]] = WeakKeyDictionary()
 def layer_obstacle(net: Any) -> str:
     """Return why a layer of a module would mix the records of a batch, even when it is frozen; "" if none would."""
     for name, layer in batch_normalisations(net):
-        if layer.running_mean is None:
+        if layer.running_mean is None:  # Without running statistics, it uses the batch's even in evaluation mode.
             return f"the layer {name} normalises by the batch, which mixes its records. Replace it by GroupNorm"
     return ""
 
@@ -93,6 +97,7 @@ def rejecting_weighted_means(is_training: Callable[[], bool]) -> Iterator[None]:
             )
         return function(*args, **kwargs)
 
+    # A `TorchFunctionMode` intercepts every PyTorch call. The class is made here, because PyTorch is imported lazily.
     with type("LossCheck", (torch.overrides.TorchFunctionMode,), {"__torch_function__": check})():
         yield
 

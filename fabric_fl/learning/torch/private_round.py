@@ -1,7 +1,8 @@
 """`job.private`: DP-SGD in a user's own PyTorch loop.
 
-Opacus computes and clips each record's gradient. The batches and the noise are those of `privacy/dp_sgd.py`, which
-draws them from the operating system. The user's optimizer sees only noisy gradients, so any optimizer may be used.
+The user's `fit` calls `optimizer, batches = job.private(net, optimizer, job.data)`, and trains with the results. Opacus
+computes and clips each record's gradient. The batches and the noise are those of `privacy/dp_sgd.py`, which draws them
+from the operating system. The user's optimizer sees only noisy gradients, so any optimizer may be used.
 
 The checks catch mistakes. They cannot see every loss that mixes the records of a batch, decisions that follow from the
 training loss, or other data in a batch's place.
@@ -55,7 +56,7 @@ class PrivateRound:
         sent: Names of the module's tensors that updates contain.
 
     Raises:
-        TrainerError: The noisy steps were not all, and not the only things, that changed these tensors.
+        TrainerError: `fit` has not taken all noisy steps, or has changed these tensors in another way.
     """
 
     def __init__(self, task: TrainingTask, records: int, net: Any, sent: Sequence[str]) -> None:
@@ -63,7 +64,7 @@ class PrivateRound:
         self._sgd, self._records, self._batch_size = DPSGD.of(task.privacy), records, task.batch_size
         self._steps = task.epochs * task.privacy.batches
         self._net, self._sent = net, sent
-        self._expected = self._copy_of_weights()
+        self._expected = self._copy_of_weights()  # as the last noisy step has left them
         self._resources = ExitStack()
         self._optimizer: Any = None
         self._rows: Array | None = None  # of the batch that awaits its step
@@ -107,7 +108,7 @@ class PrivateRound:
         )
         # A learning rate schedule needs `step` to be a method of the optimizer itself.
         self._optimizer.step = MethodType(lambda _, closure=None: self._step(closure), self._optimizer)
-        # This number must not depend on the sample, because a learning rate schedule may count the batches.
+        # `parts`, the batches per step, must not depend on the sample, because a learning rate schedule may count them.
         at_once = max(self._batch_size, GRADIENT_BYTES // sum(weight.nbytes for weight in self._trainable()))
         parts = math.ceil(self._records / self._sgd.batches / at_once)
         return self._optimizer, PrivateBatches(self._batches(_batch_reader(data), parts), self._steps * parts)

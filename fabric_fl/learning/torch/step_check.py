@@ -45,6 +45,7 @@ def require_same_training(
     recipe, copies = Recipe.from_text(described.architecture), dict[int, Any]()
     with torch.random.fork_rng(()):  # New adapters draw numbers.
         rebuilt = TaskModule(deepcopy(net, copies), recipe)
+    # `deepcopy` has filled `copies` with each object's copy by the original's `id`. This reverses that mapping.
     originals = {id(copies[id(part)]): part for part in net.parameters() if id(part) in copies}
     pairs = {
         name: (originals[id(part)], part)
@@ -61,7 +62,7 @@ def require_same_training(
         step_check.require_same_steps(what, list(pairs), step_check.enlarged(start, factor), *steps)
 
     with _restoring_module_state(net, own), torch.random.fork_rng(()), torch.enable_grad():
-        # An optimizer over another module's parameters only gives its settings.
+        # The optimizer is tested only if it holds this module's parameters. Large values trigger gradient clipping.
         held = {id(part) for group in getattr(optimizer, "param_groups", ()) for part in group["params"]}
         for factor in (1, 10_000) if held & {id(part) for part in net.parameters()} else ():
             mine = partial(_take_synthetic_steps, own, partial(_unused_copy, optimizer), factor)

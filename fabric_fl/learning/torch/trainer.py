@@ -81,7 +81,7 @@ class TorchTrainer(BaseTrainer):
         OptionError: An option cannot be used.
     """
 
-    corrects_drift = True
+    corrects_drift = True  # It supports FedProx and SCAFFOLD.
     site: Site | None = None
     """The organisation for which `fit` is called, which `Participant.train` sets."""
 
@@ -327,7 +327,7 @@ class TorchTrainer(BaseTrainer):
         module.train()
         penalty, site = Penalty(task, [part for _, part in module.parts()]), self.site
         own: dict[str, Any] = {} if site is None else {"organisation": site.name}
-        if site is not None and not task.is_alone:  # The history has the figures of the task's rounds.
+        if site is not None and not task.is_alone:  # A local model for comparison must not log as a round.
             own["log"] = partial(site.metrics.log, task.round)
         data = self._data.in_form_of(self._given)
         job, read = track_reads(Job.of(task, seed, self._device, penalty=penalty, data=data, **own))
@@ -340,7 +340,7 @@ class TorchTrainer(BaseTrainer):
         ):
             self._fit(module.called, job, penalty)
         penalty.require_used()
-        # Only a warning, because earlier releases accepted such programs.
+        # A loop that breaks FedProx or SCAFFOLD causes only a warning, so that existing programs keep running.
         if not self._has_warned and (misuse := penalty.misuse(len(self._data))):
             self._has_warned = True
             _log.warning("%s. %s", misuse.message, misuse.remedy)
@@ -352,11 +352,7 @@ class TorchTrainer(BaseTrainer):
             part.requires_grad_(name in learnt)
 
     def _check_weights_and_sampler(self, task: TrainingTask) -> None:
-        """Raise DataError for sample weights, class weights or a `DataLoader` sampler that training could not honour.
-
-        Weights need the built-in training loop and loss, without DP-SGD. The built-in loop cannot reproduce a custom
-        sampler that repeats examples.
-        """
+        """Raise DataError for sample weights, class weights or a `DataLoader` sampler that training cannot use."""
         has_weights = self._data.weights is not None or self._class_weight is not None
         if has_weights and (self._fit is not None or task.loss == OWN or task.privacy is not None):
             raise DataError(

@@ -118,11 +118,15 @@ class _FollowedContract:
         return self._peer.evaluate(name, *args)
 
     def _status_from_mirror(self, args: Sequence[str]) -> bytes | None:
-        """Compute a task's status from the local ledger copy, or return None if the copy may be out of date."""
+        """Compute a task's status from the local ledger copy, or return None if the copy may be out of date.
+
+        The copy must reach the highest block that this client has heard of. If that height has not grown since the last
+        answer, the event stream may have broken unnoticed, so the peer is asked for its height instead.
+        """
         if not self._is_live:
             return None
         needed = max(self._heard, self._peer.height)
-        if self._answered is None or needed <= self._answered:  # An unchanged height may mean a broken stream.
+        if self._answered is None or needed <= self._answered:
             copied, needed = self._following.height, self._network.height()
             if copied > needed:  # The ledger was restored from a backup.
                 self._is_live = False

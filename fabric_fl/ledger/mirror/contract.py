@@ -18,10 +18,7 @@ from fl_chaincode.state import Entries, Modifications, key_range
 
 
 class MirrorState:
-    """The chaincode's world state (`fl_chaincode.state.State`), read from a snapshot of the local ledger copy.
-
-    Writes are discarded.
-    """
+    """The chaincode's world state (`fl_chaincode.state.State`) in a snapshot of the ledger copy. It discards writes."""
 
     def __init__(self, reading: Snapshot) -> None:
         self._reading = reading
@@ -102,7 +99,7 @@ class MirrorContract:
             try:
                 return dispatch(MirrorState(reading), self._caller, name, args).payload
             except FLError as error:
-                if error.code != "FL-RECORD-SCHEMA":
+                if error.code != "FL-RECORD-SCHEMA":  # That code means that a record may be from a newer contract.
                     raise
                 if name == "tasks:List":  # Privacy checks must see that a task has unknown fields.
                     return b"[%b]" % b",".join(value for _, value in reading.scan(*key_range(Task)))

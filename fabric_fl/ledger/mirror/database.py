@@ -131,10 +131,7 @@ class Mirror:
 
     @contextlib.contextmanager
     def kept_open(self) -> Iterator[None]:
-        """Context manager that keeps an idle connection to the SQLite ledger copy open, to make writes faster.
-
-        Without it, SQLite would checkpoint and remove its write-ahead log after each block.
-        """
+        """Hold an idle connection, so that SQLite does not checkpoint and remove its write-ahead log at each block."""
         connection = sqlite3.connect(self.path, isolation_level=None)
         try:
             connection.execute("SELECT count(*) FROM meta").fetchone()  # The first read opens the write-ahead log.
@@ -216,10 +213,7 @@ def _store_call_and_writes(connection: sqlite3.Connection, block: int, position:
 
 
 def _index_metrics(connection: sqlite3.Connection, record: dict[str, Any]) -> None:
-    """Copy the evaluation metrics in a ledger record to the SQLite table `metric`, one row for each metric.
-
-    Without that table, the learning curves of a long task would take seconds to read.
-    """
+    """Copy a record's evaluation metrics to the table `metric`, from which learning curves can be read quickly."""
     msp_id = record.get("organisation", MEDIAN)
     connection.executemany(
         "INSERT OR REPLACE INTO metric VALUES (?, ?, ?, ?, ?)",

@@ -91,10 +91,7 @@ class Follower:
         self._watcher.start()
 
     def renew(self) -> None:
-        """Close the stream of blocks, so that the background thread reopens it at the local ledger copy's height.
-
-        This is needed, for example, after the copy's database file was deleted.
-        """
+        """Close the block stream, so that the thread reopens it at the copy's height, as after its file was deleted."""
         blocks = self._blocks
         if blocks is not None:
             blocks.close()
@@ -170,10 +167,7 @@ class Follower:
                 raise ForeignBlock("the channel has another first block")
 
     def _update_progress(self, **changes: Any) -> None:
-        """Update fields of the progress report `self.following`, and call the progress callback if anything changed.
-
-        The report has the local ledger copy's block height, how far it lags behind the peer, and any current error.
-        """
+        """Update fields of `self.following`, and pass it to the callback `changed` if anything has changed."""
         now = replace(self.following, **({"remedy": ""} | changes))
         if now.problem != self.following.problem:
             now = replace(now, since=time.time())

@@ -42,11 +42,7 @@ class Compose:
         return bool(self._container_ids())
 
     def processes(self) -> list[ProcessStatus]:
-        """Return the state of every container; none when the network is down.
-
-        Raises:
-            DockerError: Docker does not answer.
-        """
+        """Return the state of every container; none if the network is down. Raise `DockerError` if Docker fails."""
         ids = self._container_ids()
         containers: list[dict[str, Any]] = json.loads(self._docker.run("inspect", *ids)) if ids else []
         return sorted(map(_container_status, containers), key=lambda program: program.name)

@@ -36,11 +36,7 @@ _MAX_LAG_BLOCKS = 10
 
 
 def check_heights(heights: Mapping[str, int]) -> list[Finding]:
-    """Find peers that lag more than 10 blocks behind the longest chain.
-
-    Args:
-        heights: Block height by peer name.
-    """
+    """Find peers that lag more than 10 blocks behind the longest chain, given the block heights by peer name."""
     top = max(heights.values(), default=0)
     return [
         Finding(
@@ -110,12 +106,7 @@ def _remedy_for(other: Organisation, answering: Collection[str]) -> str:
 
 
 def check_raft_quorum(metrics: Mapping[str, Mapping[str, float]], home: Home) -> list[Finding]:
-    """Return a finding for each Raft orderer that has no leader, or reports that some of the cluster is inactive.
-
-    Args:
-        metrics: Each orderer's Prometheus metrics, by the orderer's name.
-        home: The network's directory.
-    """
+    """Find Raft orderers that have no leader or report inactive nodes, given their Prometheus metrics by name."""
     findings = []
     for name, values in metrics.items():
         active, size = (int(values.get(f"consensus_etcdraft_{what}", 0)) for what in ("active_nodes", "cluster_size"))
@@ -163,7 +154,7 @@ def heights(home: Home, plan: Plan) -> dict[str, int]:
 
 
 def approvals(home: Home, plan: Plan) -> dict[str, bool]:
-    """Return, by MSP ID, whether each organisation has approved the committed chaincode definition. Guests never do."""
+    """Return, by MSP ID, whether each member with peers has approved the committed chaincode definition."""
     approved, guests = committed_definition(home, plan)[1], []
     if plan.here and not all(approved.values()):
         with suppress(FabricFLError):

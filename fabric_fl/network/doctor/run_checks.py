@@ -88,7 +88,7 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
 
 
 def _examine_guest(place: Home, plan: Plan) -> Iterator[Check]:
-    """Run the checks that apply to a guest, which has no process of its own."""
+    """Run the checks for a guest: a member without nodes, which uses the peers of another member, its operator."""
     yield _run_check("disk", lambda: _check_disks(place, plan))
     yield _run_check("certificates", lambda: _check_certificates(place))
     remedy = "Check the connection and `https_proxy`, and ask your operator to run `fabric-fl doctor`."

@@ -45,10 +45,7 @@ def missing_organisations(topology: Topology, layout: Layout) -> list[str]:
 
 
 def creates_genesis(plan: Plan) -> bool:
-    """Return whether this machine is the one that must create the channel's genesis block.
-
-    That is the machine that runs the first organisation listed in consortium.yaml.
-    """
+    """Return whether this machine creates the genesis block, as it runs the first organisation in consortium.yaml."""
     return not plan.here or plan.consortium.organisations[0].name in plan.here
 
 

@@ -68,7 +68,7 @@ class ChannelMembers:
         """
         network = self._network
         admit = configupdate.admit
-        if isinstance(newcomer, Guest):  # configtxgen needs a peer, which `admit_guest` removes again.
+        if isinstance(newcomer, Guest):  # A guest runs no peer. configtxgen needs one, which `admit_guest` removes.
             nowhere, admit = Address("localhost", 1), configupdate.admit_guest
             newcomer = Organisation(newcomer.name, newcomer.msp_id, (nowhere,), nowhere, nowhere)
         consortium = network.plan.consortium
@@ -165,10 +165,7 @@ def _verified_signature(text: str, change: bytes) -> configtx_pb2.ConfigSignatur
 
 
 def part_of_newcomer(newcomer: Organisation, root: str) -> dict[str, Any]:
-    """Return a joining organisation's name, MSP ID and root certificate in the format of `store_certificates`.
-
-    The entry lists no orderers.
-    """
+    """Return a newcomer's name, MSP ID and root certificate, without orderers, as `store_certificates` takes them."""
     return {"organisation": newcomer.name, "msp_id": newcomer.msp_id, "root": root, "orderers": {}}
 
 

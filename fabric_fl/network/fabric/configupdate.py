@@ -32,11 +32,7 @@ _ENDORSEMENT = "Endorsement"
 
 
 def config_of(block: bytes) -> configtx_pb2.Config:
-    """Extract the channel configuration from a serialised Fabric config block.
-
-    Raises:
-        NetworkError: The block is not a configuration block.
-    """
+    """Extract the channel configuration from a serialised block; raise `NetworkError` if it holds none."""
     try:
         (data,) = common_pb2.Block.FromString(block).data.data
         payload = common_pb2.Payload.FromString(common_pb2.Envelope.FromString(data).payload)
@@ -99,7 +95,7 @@ def admit(msp_id: str, described: configtx_pb2.Config) -> Change:
 
 
 def admit_guest(msp_id: str, described: configtx_pb2.Config) -> Change:
-    """Return a function like `admit` for a guest, which gets no anchor peer and no policy for endorsements.
+    """Return a function like `admit` for a guest, a member without peers: no anchor peer, no Endorsement policy.
 
     Its own administrator can change its certificates, and nothing else.
     """
@@ -135,6 +131,7 @@ def keeping_guests_out(change: Change, endorsement: str) -> Change:
 
     def both(config: configtx_pb2.Config) -> None:
         policies = config.channel_group.groups[_MEMBERS].policies
+        # Before the change, find the policies to regenerate: those that this code has generated, and implicit ones.
         ours = {name: rule for name, rule in rules.items() if policies[name].policy == _majority_policy(config, *rule)}
         for name in (name for name in policies if policies[name].policy.type == policies_pb2.Policy.IMPLICIT_META):
             meta = policies_pb2.ImplicitMetaPolicy.FromString(policies[name].policy.value)
@@ -166,10 +163,7 @@ def runs_orderers(config: configtx_pb2.Config, msp_id: str) -> bool:
 
 
 def orderer_owner_error(msp_id: str) -> NetworkError:
-    """Return the error which says that an organisation cannot leave the channel while it runs orderers.
-
-    The error's remedy lists the steps that must come first.
-    """
+    """Return the error which says that an organisation that runs orderers cannot leave, and what it must do first."""
     why, steps = orderers_first(msp_id)
     return NetworkError(why, remedy=" ".join(f"{number}. {step}" for number, step in enumerate(steps, 1)))
 
@@ -285,10 +279,7 @@ def update(channel: str, before: configtx_pb2.Config, after: configtx_pb2.Config
 
 
 def transaction(channel: str, signed: configtx_pb2.ConfigUpdateEnvelope) -> bytes:
-    """Wrap a channel configuration update in the transaction envelope that Fabric's `peer` program reads.
-
-    `peer channel signconfigtx` and `peer channel update` take the result as their input file.
-    """
+    """Wrap a configuration update in the envelope that `peer channel signconfigtx` and `update` read from a file."""
     header = common_pb2.ChannelHeader(type=common_pb2.CONFIG_UPDATE, channel_id=channel)
     payload = common_pb2.Payload(
         header=common_pb2.Header(channel_header=header.SerializeToString()),

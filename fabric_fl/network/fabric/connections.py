@@ -25,7 +25,10 @@ def write_trusted(name: str, organisation: str, address: Address, layout: Layout
 
 
 def redirect(peer: Peer, package: Package, address: Address, layout: Layout) -> None:
-    """Replace a peer's copy of the connection file for a package, which it reads whenever it has to connect."""
+    """Point a peer at another address for an installed package, as when an upgrade's process takes over.
+
+    The peer copies the connection file only at installation, but reads its copy at each connect, so this replaces it.
+    """
     builds = layout.node(peer.name) / "data" / "externalbuilder" / "builds"
     for path in builds.glob(f"*{package.id.rpartition(':')[2]}/release/chaincode/server/connection.json"):
         _write_connection_file(path, _trusted(peer.organisation, address, layout))

@@ -1,4 +1,4 @@
-"""Report which rules of the contract a channel runs, and who has approved them or their upgrade."""
+"""Report which version of the contract a channel runs, and which organisations have approved it or an upgrade."""
 
 from __future__ import annotations
 

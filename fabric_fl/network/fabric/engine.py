@@ -1,4 +1,9 @@
-"""The Fabric engine: enrol identities, start the nodes, create the channel and deploy the contract."""
+"""The Fabric engine: enrol identities, start the nodes, create the channel and deploy the contract.
+
+"Rules" are one version of the contract's source code. `Served` names the committed rules and any approved upgrade; each
+has a process. These run from a copy of their source, except for those of fabric-fl 0.3.0 or earlier, which run from the
+installed package. `plan.here` lists this machine's organisations if the network spans several machines.
+"""
 
 from __future__ import annotations
 
@@ -110,7 +115,7 @@ class FabricEngine:
         return containers.with_containers(natively, own, plan.consortium, contracts) if in_docker else natively
 
     def _runnable(self, plan: Plan, home: Home, served: Served) -> Served:
-        """Leave out rules without a copy if their process has ended, and their release is no longer installed."""
+        """Omit current rules that have no copy if their process has ended, and their release is no longer installed."""
         if served.current is None or served.current.has_copy or self.runtime == "docker":
             return served
         names = {each.name for each in contract_processes(plan, Layout.of(home), Served(served.current))}
@@ -129,7 +134,8 @@ class FabricEngine:
     ) -> None:
         """Start the Fabric processes in the list `wanted`, join the nodes to the channel, and deploy the chaincodes.
 
-        If any identities still need certificates, the Fabric CAs are started first to issue them.
+        If any identities still need certificates, the Fabric CAs are started first to issue them. `upgrade` says
+        whether to approve the installed version of the contract; None does so only if it is of a later release.
 
         Raises:
             OthersAwaitedError: The certificates of organisations on other machines have not been imported yet.

@@ -13,12 +13,7 @@ _SECONDS = 5.0
 
 
 def channel_metrics(operations: Address, channel: str) -> dict[str, float]:
-    """Return the metrics that a node reports for a channel, by name; none if the node does not answer.
-
-    Args:
-        operations: The node's operations address.
-        channel: The channel's name.
-    """
+    """Return a channel's metrics, by name, from a node's operations address; none if the node does not answer."""
     try:
         with http_client.open_url(urllib.request.Request(f"http://{operations}/metrics"), _SECONDS) as answer:
             text = answer.read().decode(errors="replace")

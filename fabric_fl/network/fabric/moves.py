@@ -14,7 +14,10 @@ from hlf.profile import ConnectionProfile
 
 
 def announce_moves(tools: Tools, home: Home, own: Topology, topology: Topology, notify: Callable[[str], None]) -> None:
-    """Update the anchor peer of each local organisation that has moved, and say which orderers need a majority.
+    """Give the channel the new address of each local anchor peer that has moved, and report moved orderers.
+
+    A node's `former` lists its earlier addresses. An organisation can change its anchor peer with its own signature. An
+    orderer's move needs a majority's, so `notify` only receives the command that prepares it.
 
     Raises:
         NotReadyError: No orderer accepted an update in time.

@@ -1,4 +1,8 @@
-"""Work out where this machine's nodes listen and are reached locally; behind NAT, that is not where others see them."""
+"""Work out where this machine's nodes listen and are reached locally; behind NAT, that is not where others see them.
+
+A node's published address is the one in consortium.yaml. In the usual placement, it listens on that port, is reached at
+that address, and has never moved. `plan.listen` gives other listening addresses, by published port.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ from hlf.osutil.tunnel import is_this_machine
 
 
 def write_placements(plan: Plan, layout: Layout) -> None:
-    """Record the placement of each node that has another than the usual one, for `load_topology`."""
+    """Save each placement that is not the usual one, with the node's former addresses, for `load_topology`."""
     topology = Topology.of(plan.consortium, assign_ports(layout, plan.consortium))
     fields = {address: field for field, address in plan.consortium.addresses().items()}
     founded = dict(_founding_addresses(topology, layout))

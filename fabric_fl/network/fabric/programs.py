@@ -81,7 +81,7 @@ def nodes(
     overrides = peerconfig.address_overrides(topology, "")
 
     def placed(node: Node) -> object:
-        """Return what a node has to read again if it has moved, including whether its certificate is ready."""
+        """Return a node's unusual addresses, and whether its TLS certificate covers them; None if it has none."""
         certificate = files.node(node.name) / "tls" / "server.crt"
         return node.placement and (node.placement, certificate.exists() and has_hosts(certificate, node.hosts))
 
@@ -125,5 +125,8 @@ def nodes(
 
 
 def _restart_mark(*settings: object) -> dict[str, str]:
-    """Return a variable that changes with these settings, and so restarts a node; none if all are empty."""
+    """Return an environment variable with a hash of these settings; none if all are empty.
+
+    Nodes ignore it. But the process manager restarts a node whose environment changes, so it rereads its files.
+    """
     return {"FABRIC_FL_PLACEMENT": hashlib.sha256(repr(settings).encode()).hexdigest()[:16]} if any(settings) else {}

@@ -1,4 +1,4 @@
-"""Pass the operator's proxy to the nodes and to Fabric's tools, for the members that only it leads to."""
+"""Pass the shell's HTTPS proxy to Fabric's nodes and tools, for the members that cannot be reached directly."""
 
 from __future__ import annotations
 
@@ -28,7 +28,8 @@ def write_proxy_settings(
     """Choose the route to each node on another machine, and record the choice.
 
     The shell's proxy variables are remembered, so that a later command without them keeps the network connected. An
-    empty `https_proxy` removes them.
+    empty `https_proxy` removes them. proxy.json keeps them under `shell`, each address's proxy or "" under `routes`,
+    and the resulting variables for Fabric's programs under `nodes`.
     """
     shell = {name: environ[name] for name in (*PROXY_VARIABLES, *EXEMPTION_VARIABLES) if name in environ}
     before = _read(layout)
@@ -54,7 +55,11 @@ def _route(address: str, shell: Mapping[str, str]) -> Route:
 
 
 def _is_direct(address: str, routes: Mapping[str, Route], before: Mapping[str, str]) -> bool:
-    """Return whether to reach a node directly. One that is down keeps its proxy, or gets the route of the others."""
+    """Return whether to reach a node directly, given the probed `routes` and each address's earlier proxy, `before`.
+
+    A route is uncertain if the node did not answer. The node then keeps any earlier proxy. Otherwise it is reached
+    directly if all nodes that answered are; if none did, its guessed route decides.
+    """
     if routes[address].is_certain:
         return routes[address].proxy is None
     others = [route.proxy is None for route in routes.values() if route.is_certain]

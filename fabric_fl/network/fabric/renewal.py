@@ -78,7 +78,7 @@ def renew(
     plan = load(place)
     if plan.engine == "devnet":
         return Renewal((), (), ())  # Devnet's certificates last ten years.
-    for member in plan.guests:
+    for member in plan.guests:  # A member without nodes has a separate directory, and only client certificates.
         files = tuple(str(file.relative_to(place.root)) for file in guest.renew_identities(place, member, until))
         return Renewal(files, (), (member.name,) if files else ())
     network = open_network(home, "peer", "osnadmin")

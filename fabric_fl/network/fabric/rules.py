@@ -52,7 +52,7 @@ class Rules:
 
     @property
     def has_copy(self) -> bool:
-        """Whether the rules run from a copy of their source."""
+        """Whether the rules run from a copy of their source. Releases up to 0.3.0, all with `VERSION`, made none."""
         return self.package.version != VERSION
 
     @property
@@ -63,7 +63,7 @@ class Rules:
         return (sys.executable, str(Layout.relative().contracts / self.package.source))
 
     def is_still_installed(self) -> bool:
-        """Return whether the interpreter of rules without a copy still has a release that could be theirs."""
+        """Return whether `python` still has a release up to 0.3.0, recognised by lacking `fl_chaincode.release`."""
         try:
             return (
                 subprocess.run([self.python, "-c", _IS_EARLIER_RELEASE], capture_output=True, check=False).returncode
@@ -132,6 +132,7 @@ def _record(layout: Layout) -> Path:
 
 
 def _write_copy(rules: Rules, folder: Path) -> None:
+    """Write the package into a folder and, if `has_copy`, the installed source, so that Python can run the folder."""
     make_private(folder)
     (folder / _PACKAGE).write_bytes(rules.package.content)
     if not rules.has_copy:

@@ -43,9 +43,6 @@ def receive(content: bytes, home: str | Path = ".network") -> Received:
     Once all organisations' certificates are present, the machine of the first organisation in consortium.yaml also
     creates the channel's genesis block.
 
-    Returns:
-        The imported organisations, those that are still missing, and whether this machine has created the block.
-
     Raises:
         NoNetworkError: There is no network in `home`.
         ExchangeError: The file does not fit this network.

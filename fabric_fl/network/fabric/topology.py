@@ -24,7 +24,7 @@ _Node = TypeVar("_Node", bound="Node")
 
 @dataclass(frozen=True)
 class Placement:
-    """Where a server is, apart from its published address.
+    """Where a server is, apart from its published address: the one in consortium.yaml, which other machines use.
 
     Attributes:
         listen: The interface and port on which it listens.

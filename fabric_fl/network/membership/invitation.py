@@ -44,7 +44,7 @@ class Invitation:
     """A signed invitation to join a network, with everything that the invited organisation needs to know about it.
 
     Attributes:
-        guest: Name of the invited organisation.
+        guest: Name of the invited organisation, whether or not it will run peers.
         host: Name of the inviting member, as registered on the ledger.
         contact: Contact details of the inviting member.
         ends: Last day on which the invitation is valid.
@@ -125,11 +125,7 @@ class Invitation:
         return invitation
 
     def check_not_expired(self, today: datetime.date) -> None:
-        """Check that the invitation has not expired.
-
-        Raises:
-            InvitationError: The invitation's last valid day has passed.
-        """
+        """Raise `InvitationError` if the invitation's last valid day has passed."""
         if today > self.ends:
             raise InvitationError(
                 f"this invitation expired on {self.ends:%A, %d %B %Y}", remedy=f"Ask {self.host} for a new one."

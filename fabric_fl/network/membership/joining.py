@@ -1,4 +1,9 @@
-"""The newcomer's side of joining: create its keys, send a request, and start its nodes once it is admitted."""
+"""The newcomer's side of joining: create its keys, send a request, and start its nodes once it is admitted.
+
+The order is `prepare`, `send`, `wait` while the members vote, and `begin`. A guest starts with `prepare_as_guest`
+instead: it runs no nodes, but uses the peers of the inviting member, its operator, and trusts ("pins") the
+configuration block in its invitation. Devnet is the single-process stand-in for Fabric.
+"""
 
 from __future__ import annotations
 

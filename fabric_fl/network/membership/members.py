@@ -2,6 +2,10 @@
 
 The ledger collects votes and signatures. On Fabric, only the channel's own policy decides who is a member. On devnet,
 where one process holds every key, the votes decide.
+
+A member invites a newcomer, which answers with a join request. Each member that agrees votes on a ledger motion that
+carries the request; the code calls such a proposal a "question". Once a majority has voted, `follow` applies it. A
+guest is a member without nodes or a vote, which uses the peers of another member, its operator.
 """
 
 from __future__ import annotations
@@ -413,11 +417,7 @@ class Members:
             return True
 
     def check_leaving(self) -> None:
-        """Raise an error if this member runs orderers of the channel, and therefore cannot leave yet.
-
-        Raises:
-            NetworkError: This member runs some of the channel's orderers.
-        """
+        """Raise `NetworkError` if this member runs orderers of the channel, and therefore cannot leave yet."""
         if self.runs_orderers():
             raise orderer_owner_error(self._profile.msp_id)
 
@@ -466,6 +466,7 @@ class Members:
         known = [member.msp_id for member in load(self._home).consortium.members]
         gone = {each.msp_id for each in self._ledger.participants() if each.status != ACTIVE}
         decided = [each.motion for each in self.questions(decided=True) if each.motion and each.motion.carried]
+        # Still to apply: dismissals of listed members, and admissions of unlisted ones that are not inactive.
         open_ = [
             motion
             for motion in decided
@@ -555,8 +556,8 @@ class Members:
     def _has_confirmed(self, motion: Motion, request: Request) -> bool:
         """Return whether this member may connect to a joining organisation's servers even at private IP addresses.
 
-        That is allowed if this member has voted to admit the organisation, if this member's operator has confirmed the
-        addresses, or if another member's peer already has a private address.
+        That is allowed if this member has voted to admit the organisation, if its user has confirmed the
+        addresses with `--inside`, or if another member's peer already has a private address.
         """
         others = (each for each in load(self._home).consortium.organisations if each.msp_id != self._profile.msp_id)
         return self._has_agreed_to(motion, request) or address_check.is_private(others)

@@ -14,7 +14,11 @@ from hlf.osutil.textfile import edit_text, read_text
 
 
 def reconfigure(home: Home, change: Callable[[str], str], notify: Callable[[str], None]) -> None:
-    """Apply a change to the text of consortium.yaml, and run `network up` as before, but approve no upgrade."""
+    """Apply a change to the text of consortium.yaml, and run `network up` as before, but approve no upgrade.
+
+    If the file is missing, it is generated from the network's saved settings. If it describes another network, it is
+    left unchanged, and the change applies only to those settings.
+    """
     requested = load_requested(home)
     file = home.root.parent / "network" / "consortium.yaml"
     if not file.exists():

@@ -94,7 +94,7 @@ class GuestFolder:
 
     def _charge(self, file: Path) -> int:
         """Return what a file of the guest's folder takes of its quota, after deleting it if it is out of date."""
-        try:
+        try:  # DIGEST.blob marks a finished upload, DIGEST.SIZE.part reserves its whole size, and others are notes.
             if file.suffix == ".blob":
                 return max((self._blobs / file.stem).stat().st_size, _SMALLEST_CHARGE)
             if file.stat().st_mtime > time.time() - _ABANDONED_S:

@@ -1,4 +1,8 @@
-"""`fabric-fl store move`: give an organisation's store another address, in consortium.yaml and on the ledger."""
+"""`fabric-fl store move`: give an organisation's store another address, in consortium.yaml and on the ledger.
+
+A store holds the files of an organisation's models and updates. It is "served" if `network up` runs fabric-fl's HTTPS
+server for it. Only such a store accepts uploads from guests, the members without servers.
+"""
 
 from __future__ import annotations
 

@@ -46,7 +46,11 @@ def is_published(home: Home, name: str, url: str) -> bool:
 
 
 def publish_addresses(plan: Plan, home: Home, notify: Callable[[str], None]) -> None:
-    """Publish each local member's address unless the ledger has it. A network on one machine publishes none."""
+    """Publish each local member's address unless the ledger has it. A network on one machine publishes none.
+
+    The other members' settings may still name an earlier address, and switch only if the ledger lists it as replaced.
+    So the address is also published once for each earlier one that the ledger lacks.
+    """
     from fabric_fl.ledger import FLLedger, LedgerRefused
     from hlf.gateway import connect
 

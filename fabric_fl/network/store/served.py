@@ -1,8 +1,12 @@
-"""Decide which stores `network up` serves, and define their processes.
+"""Decide for which organisations `network up` runs an HTTPS server of blobs (a "served" store), and its command.
 
-A new network serves each local organisation's `https://` address if its port is free, and chooses an address if there
-is none. In a network that an earlier release founded, an address belongs to the company's own web server until
-`fabric-fl store move` says otherwise. Each decision is kept, so a web server that is down does not lose its port.
+A new network serves each local organisation's `https://` address if its port is free, and on several machines chooses
+an address if there is none. In a network that an earlier release founded (`is_automatic` is false), an address belongs
+to the organisation's own web server until `fabric-fl store move` says otherwise.
+
+stores.json keeps each URL, by organisation, under `served`, `external` (the user has left it to another server) or
+`busy` (its port was unavailable). A busy URL is tried again only with `--listen`, so a web server that is down does not
+lose its port.
 """
 
 from __future__ import annotations
@@ -121,7 +125,7 @@ def decide_stores(plan: Plan, home: Home) -> None:
 
 
 def hosted_guests(plan: Plan, operator: str) -> list[Guest]:
-    """Return the guests that upload into the store of the member with this MSP ID."""
+    """Return the guests, members without servers, that upload into the store of the member with this MSP ID."""
     shares = {guest: GUEST_URL.fullmatch(guest.blobs) for guest in plan.consortium.guests}
     return [guest for guest, share in shares.items() if share and share["operator"] == operator]
 

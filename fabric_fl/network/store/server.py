@@ -2,7 +2,9 @@
 
 ``GET /DIGEST`` returns a blob or a range of it. A guest sends ``PUT /OPERATOR/guests/GUEST/DIGEST`` with
 ``Content-Range: bytes FIRST-LAST/SIZE``, or with ``bytes */SIZE`` and no body to ask where to continue. The answer is
-200 once the store has the blob, and otherwise 202 with that position in ``Upload-Offset``.
+200 once the store has the blob, and otherwise 202 with that position in ``Upload-Offset``. A guest is a member without
+servers, and its operator is the member that runs this store. A note, ``alive-…``, is a small file that a job overwrites
+as its heartbeat.
 """
 
 from __future__ import annotations

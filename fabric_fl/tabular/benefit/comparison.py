@@ -96,10 +96,7 @@ class Comparison:
         return self.sentence
 
     def keep(self, private: Path) -> None:
-        """Save this comparison of the federated and the local model as JSON in the organisation's private folder.
-
-        The comparison never leaves the organisation.
-        """
+        """Save this comparison of the federated and the local model as JSON in the organisation's private folder."""
         write_atomically(private / self.task / _FILE, json.dumps(asdict(self), ensure_ascii=False), mode=PRIVATE)
 
     @classmethod

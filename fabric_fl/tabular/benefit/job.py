@@ -1,7 +1,4 @@
-"""Run an organisation's part in the follow-up task that compares the federated model with locally trained models.
-
-That task has one masked round (secure aggregation).
-"""
+"""Run an organisation's part in the masked follow-up task that compares the federated model with local models."""
 
 from __future__ import annotations
 
@@ -38,7 +35,8 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
         return ""
     if member.msp_id in benefit_task.trainers:
         predictions, held, table = None, None, member.table
-        if type(table) is OwnTable and record.data is not None:  # Devices are skipped: they would have to train again.
+        # Only an ordinary table is compared. If the records are on the organisation's devices, it sends zeros.
+        if type(table) is OwnTable and record.data is not None:
             try:
                 held = table.parts(DataSpec.from_text(record.data).schema)[1]
                 if held is not None:

@@ -119,7 +119,7 @@ def _better_ridge(
     # All records of a patient are in the same fold.
     people = table.parts(DataSpec.from_text(task.data).schema)[0].by_group()
     folds = np.random.default_rng(0).permutation(int(people.max()) + 1)[people] % _FOLDS
-    folds[_MAX_CV_RECORDS:] = _FOLDS
+    folds[_MAX_CV_RECORDS:] = _FOLDS  # This number belongs to no fold, so cross-validation skips these records.
     network = ridge = 0.0
     try:
         for fold in range(_FOLDS):

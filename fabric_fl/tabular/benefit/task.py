@@ -1,11 +1,9 @@
 """Define the follow-up task that sums the held-out errors of the federated and local models, by secure aggregation.
 
-This is the benefit task. It has one masked round.
-
-Each organisation compares the common model with its own on held-out records. Only the sums of `Differences` leave it,
-and only their total is readable. As in analyses, the held-out patients of this task and of each earlier analysis are
-the same, or differ in at least the minimum cell size: otherwise the difference of two totals would reveal single
-patients.
+In this one-round benefit task, each organisation compares the federated model with its own on held-out records. Only
+the sums of `Differences` leave it, and only their total over all organisations is readable. The held-out patients must
+be the same as an earlier analysis's, or differ in at least the minimum cell size: otherwise the difference of two
+totals would reveal single patients. `prepare` excludes records to ensure that.
 """
 
 from __future__ import annotations
@@ -49,7 +47,7 @@ def allows_benefit(task: Task) -> bool:
     published sums.
     """
     return (
-        task.worth is None
+        task.worth is None  # None means that the task has not opted out.
         and task.masking is not None
         and task.data is not None
         and task.privacy is None

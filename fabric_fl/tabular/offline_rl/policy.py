@@ -38,10 +38,7 @@ def terms_of(task: TrainingTask) -> tuple[DataSpec, Policy]:
 
 @lru_cache(maxsize=8)
 def _cached_spec(data: str) -> DataSpec:
-    """Parse a reinforcement learning task's data specification (`DataSpec`) from its JSON text, with a cache.
-
-    The specification lists the possible actions and how often each was taken. Every round of the task needs it.
-    """
+    """Parse a task's data specification from its JSON text. The result is cached, because every round needs it."""
     return DataSpec.from_text(data)
 
 
@@ -52,7 +49,7 @@ def values(task: TrainingTask, model: ModelBlob, states: Array) -> Array:
     states. Its Q values are multiplied by the same factor.
     """
     require_kind(task, KIND)
-    return probabilities(task, model, states)
+    return probabilities(task, model, states)  # For a regression loss, these are the network's plain outputs.
 
 
 def decide(task: TrainingTask, model: ModelBlob, state: Any) -> int:

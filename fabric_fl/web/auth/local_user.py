@@ -40,12 +40,7 @@ def is_forwarded(headers: Mapping[str, str]) -> bool:
 
 
 def user_of(client: Address, server: Address) -> int | None:
-    """Return the UID of the process that opened a local connection, or None if it is unknown.
-
-    Args:
-        client: The client's address and port.
-        server: The server's address and port.
-    """
+    """Return the UID of the process that opened a local connection, or None if it is unknown."""
     for version, table in _TABLES.items():
         try:
             # An IPv4 connection made through an IPv6 socket is listed in the IPv6 table.

@@ -1,4 +1,9 @@
-"""Routes for logging in and out, with a certificate or a passkey."""
+"""Routes for logging in and out, with a certificate or a passkey.
+
+With a certificate, `fabric-fl login` signs a challenge and prints a link with a one-time ticket, which the browser
+exchanges for a session cookie. A colleague without one registers a passkey through an invitation link, whose secret
+token is called `word`, and then logs in with that passkey.
+"""
 
 from __future__ import annotations
 

@@ -40,7 +40,8 @@ def for_role(
     Args:
         role: One or more of `fabric_fl.workspace.users.ROLES`.
         endpoint: The endpoint to protect.
-        local: Whether to also admit the local user who runs the server, without a log-in.
+        local: Whether to also admit requests without a log-in. `SecurityMiddleware` lets these reach a page only from
+            the local user who runs the server or owns the organisation's folder.
 
     Raises:
         ValueError: There is no such role.

@@ -184,6 +184,7 @@ def pictures(
         return Pictures(Picture.TABLE, table)
     main, drawn = analysis.picture(report), chart_layout(report)
     findings = analysis.findings(report) if isinstance(analysis, ComparativeAnalysis) else None
+    # If a single ratio for the exposure column would mislead, that column's estimates are left out of the charts.
     column = None if findings is None or headline.shows_ratio else findings.column
     hidden = {effect.label for effect in column.effects if effect.estimate is not None} if column else set()
     rows = [row for row in drawn.rows if row.cells[0] not in hidden]

@@ -164,10 +164,7 @@ def _overall_curves(measured: Mapping[int, RoundMetrics], *, is_mean: bool = Tru
 
 
 def _validator_curves(measured: Mapping[int, RoundMetrics], metric: str) -> dict[str, _Points]:
-    """Return each validator's (round, value) points for one metric, by MSP ID.
-
-    With more than 16 validators, only the eight with the lowest and the eight with the highest last value are kept.
-    """
+    """Return each validator's (round, value) points for one metric, by MSP ID; at most 16 validators are kept."""
     curves: dict[str, list[tuple[int, float]]] = {}
     for number, metrics in measured.items():
         for msp_id, own in metrics.validators.items():

@@ -1,6 +1,8 @@
 """Summarise the distribution of each column of a task over all organisations, as a histogram and in words.
 
-The numbers are the task's combined initial counts.
+The numbers are the sums of the histograms that the organisations sent before the task. A column's first count is of its
+missing values. The schema's `least` is the smallest count that may be published; pages double it if counts were rounded
+at random to multiples of three (`threes`). A task with a `policy` learns from logged decisions, not a target.
 """
 
 from __future__ import annotations

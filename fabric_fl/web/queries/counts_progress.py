@@ -38,11 +38,7 @@ class BeingCounted:
 
 
 def counts_for(reading: Snapshot, task: str) -> str | None:
-    """Return the ID of the main task for which this task collects the initial counts; None for any other task.
-
-    The initial counts are the organisations' counts of records for each column, which a helper task collects before the
-    main task is created. The main task's ID is also the name of the question.
-    """
+    """Return the ID of the main task for which this task collects the initial counts; None for any other task."""
     record = find_record(reading, Task, task)
     return None if record is None or follows_result(record) or name_of(record) == task else name_of(record)
 

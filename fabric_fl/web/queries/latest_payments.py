@@ -73,14 +73,11 @@ def _trade_payments(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
 
 
 def _payment_in_record(key: str, value: bytes) -> Iterator[tuple[str, str, str, int]]:
-    """Yield (kind, payer, payee, tokens) for a ledger record of a transfer, an order of compute or a sale of tokens.
-
-    Nothing is yielded for an order or a sale whose tokens have not been paid to the provider or the buyer.
-    """
+    """Yield (kind, payer, payee, tokens) for the record of a transfer, or of an order or sale that has been paid."""
     if key.startswith(Transfer.PREFIX):
         transfer = decoded(Transfer, value)
         yield "transfer", transfer.sender, transfer.to, transfer.amount
-    elif key.startswith(Spending.PREFIX):
+    elif key.startswith(Spending.PREFIX):  # A transfer that another organisation made from an allowance.
         spending = decoded(Spending, value)
         yield "transfer", spending.owner, spending.to, spending.amount
     elif key.startswith(Order.PREFIX):

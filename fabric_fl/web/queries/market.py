@@ -52,7 +52,7 @@ def market(reading: Snapshot) -> Market:
         locked=_total_tokens(reading, Escrow) + _total_tokens(reading, Lock),
         issues=tuple(issue for issue in json_under(reading, Issue) if not issue["issued"]),
         prices=tuple(json_under(reading, PriceList)),
-        orders=_records_with_open_first(reading, Order, ("placed", "placed")),
+        orders=_records_with_open_first(reading, Order, ("placed", "placed")),  # Orders have only one open status.
         offers=_records_with_open_first(reading, Offer, ("open", "taken")),
     )
 
@@ -65,10 +65,7 @@ def _total_tokens(reading: Snapshot, kind: type[Record]) -> int:
 def _records_with_open_first(
     reading: Snapshot, kind: type[Record], states: tuple[str, str]
 ) -> tuple[dict[str, Any], ...]:
-    """Return up to 100 ledger records of `kind`, compute orders or token offers, as JSON objects.
-
-    The open ones, whose status is one of `states`, come first.
-    """
+    """Return up to 100 orders or offers as JSON objects, beginning with those whose status is one of `states`."""
     rows = reading.rows(
         "SELECT value FROM record WHERE key >= ? AND key < ?"
         " ORDER BY json_extract(value, '$.status') NOT IN (?, ?), key LIMIT ?",

@@ -119,7 +119,7 @@ class PaidSpan:
 
 
 def paid_spans(rounds: Sequence[PaidRound]) -> tuple[PaidSpan, ...]:
-    """Group consecutive rounds into spans, if each organisation's payments in them differ by at most one token."""
+    """Group consecutive rounds, given newest first, into spans that pay as their first round does, within one token."""
     spans: list[list[PaidRound]] = []
     for round_ in rounds:
         if spans and _pays_the_same(spans[-1][0], round_):

@@ -38,10 +38,7 @@ _cache: dict[str, Totals] = {}
 
 
 def totals(task: Task, rounds: Sequence[ScoredRound]) -> Totals:
-    """Return each organisation's summed scores and payments over those rounds of a task that have been paid out.
-
-    The sums are cached, so a later call adds only the new rounds.
-    """
+    """Return each organisation's summed scores and payments over those rounds of a task that have been paid out."""
     settled = [scored for scored in rounds if scored.settlement is not None]
     known = _cache.pop(task.id, None)
     if known is None or known.task != task or known.rounds != settled[: len(known.rounds)]:

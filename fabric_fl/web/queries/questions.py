@@ -1,6 +1,7 @@
 """List the analyses and training tasks on the ledger, each grouped with its helper tasks, and find their progress.
 
-Such a group of tasks behind one request is called a question.
+Such a group of tasks behind one analyst's request is called a question. A helper task may, for example, first collect
+histograms of the columns. A question's result is valid unless it was withdrawn or replaced.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ from fabric_fl.web.queries.column_counts import question as what_it_predicts
 from fl_chaincode import records
 
 WAITING, STOPPED, RUNNING, ANSWERED, LAPSED, ENDED = "waiting", "stopped", "running", "answered", "lapsed", "ended"
-"""The stages of a question. It waits for organisations to join; if it has stopped, waiting does not help."""
+"""The stages of a question. It is *waiting* for organisations to join, or *stopped* if waiting cannot help.
+
+It has *lapsed* if its last day for joining passed before all had joined, and *ended* if it is over without a model.
+"""
 
 
 @dataclass(frozen=True)
@@ -76,11 +80,7 @@ class QuestionLine:
 
 
 def questions(reading: Snapshot) -> Iterator[Question]:
-    """Yield every question on the ledger, the newest first.
-
-    A question is an analyst's request for an analysis or for training. It groups a main task with its helper tasks,
-    such as the one that first collects histograms of the columns.
-    """
+    """Yield every question on the ledger, the newest first."""
     ledger = mirrored_ledger(reading)
     query = "SELECT task FROM call WHERE function = 'tasks:Create' ORDER BY block DESC, position DESC"
     for task in dict.fromkeys(task for (task,) in reading.rows(query)):
@@ -117,9 +117,6 @@ def _is_training_kind(kind: str) -> bool:
 
 def question_line(reading: Snapshot, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:
     """Return what pages show about a question: its name, wording, progress, dates, and whether its result is valid.
-
-    A question is an analyst's request for an analysis or for training, with the ledger tasks that carry it out. Its
-    result is valid unless it was withdrawn or replaced.
 
     Raises:
         LedgerRefused: There is no such question.

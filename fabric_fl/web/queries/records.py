@@ -25,11 +25,7 @@ def find_record(reading: Snapshot, kind: type[R], *key: str | int) -> R | None:
 
 
 def require_record(reading: Snapshot, kind: type[R], *key: str | int) -> R:
-    """Return the ledger record of this kind and key as a typed object, or raise if there is none.
-
-    Raises:
-        LedgerRefused: FL-RECORD-UNKNOWN where there is none.
-    """
+    """Return the ledger record of this kind and key as a typed object; raise `LedgerRefused` if there is none."""
     record = find_record(reading, kind, *key)
     if record is None:
         raise _unknown_record_error(kind, key)
@@ -48,11 +44,7 @@ def find_json(reading: Snapshot, kind: type[Record], *key: str | int) -> dict[st
 
 
 def require_json(reading: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any]:
-    """Return the ledger record of this kind and key as a JSON object, or raise if there is none.
-
-    Raises:
-        LedgerRefused: The ledger has no such record (FL-RECORD-UNKNOWN).
-    """
+    """Return the ledger record of this kind and key as a JSON object; raise `LedgerRefused` if there is none."""
     record = find_json(reading, kind, *key)
     if record is None:
         raise _unknown_record_error(kind, key)

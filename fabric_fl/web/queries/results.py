@@ -99,6 +99,7 @@ def chart_layout(report: Report) -> ChartLayout:
 
 def _forest_plot_layout(report: Report, *, ratios: bool) -> ChartLayout:
     """Compute the positions of estimates, intervals and ticks in a forest plot, on a log axis for ratios."""
+    # `why` and `withheld` give reasons why a row has no estimate to show. Such rows are not drawn.
     records = {record["label"]: record for record in report.records if not record["why"] and not record.get("withheld")}
     drawn = [record for label, record in records.items() if label != "intercept" and record["low"] is not None]
 

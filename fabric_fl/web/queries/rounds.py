@@ -1,4 +1,8 @@
-"""Query a task's rounds: a summary line for each, or the full report of one."""
+"""Query a task's rounds: a summary line for each, or the full report of one.
+
+In a round, trainers commit to their updates and then reveal them. Validators recompute the model and attest their
+result, in a new `attempt` if they must do so again. Once the model is committed, a settlement records the payments.
+"""
 
 from __future__ import annotations
 

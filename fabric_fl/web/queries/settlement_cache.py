@@ -29,6 +29,7 @@ def until_next_settlement(compute: Callable[[Snapshot, str], T]) -> Callable[[Sn
         ledger = mirrored_ledger(reading)
         # This compares quickly, because unchanged records are the same objects at each reading.
         source = ledger.task(task), [scored.settlement for scored in ledger.scores(task).rounds if scored.settlement]
+        # The key includes the database's file, because one process may read several copies of ledgers.
         key = reading.rows("SELECT file FROM pragma_database_list")[0][0], task
         entry = cache.pop(key, None)
         if entry is None or entry[0] != source:

@@ -124,7 +124,7 @@ def approval_routes(
     def approve(request: Request, sent: Mapping[str, str]) -> None:
         task, who = request.path_params["task"], logged_in(request)
         proof = None
-        if who.id:
+        if who.id:  # Only a user with a passkey has an ID, and must sign the approval with it.
             number, answer = sent.get("number", ""), sent.get("passkey", "")
             challenge = approvals.require_request(task, sent.get("digest", "")).challenge(number, newer="newer" in sent)
             key = authenticator.verify_approval(who, answer, rules.origin(request.headers["host"]), challenge, number)

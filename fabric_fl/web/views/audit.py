@@ -155,6 +155,7 @@ def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> 
         try:
             file = Path(folder.name) / f"{task}.tar"
             with exporting:  # one at a time, because an export loads the disk and the peer
+                # Only a logged-in user also gets the blobs, such as models and updates.
                 organisation.export(task, file, blobs=person(request) is not None)
         except BaseException:
             folder.cleanup()

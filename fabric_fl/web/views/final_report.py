@@ -156,6 +156,7 @@ def html_digest(page: str) -> str:
 
     class Reader(HTMLParser):
         def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+            # `open` is ignored, because the browser sets it when the reader expands a <details> element.
             attributes = sorted(f"{name}={value or ''}" for name, value in attrs if name != "open")
             texts.append(f"<{' '.join((tag, *attributes))}>")
 
@@ -246,16 +247,12 @@ def closing_report(
 
 
 def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> CommittedTotals | None:
-    """Return the data from which a reader's browser can recompute an analysis's results; None if that is not possible.
-
-    The data are the analysis's encoded model, which holds sums over all organisations' records, and metadata that tell
-    the script how to interpret those sums.
-    """
+    """Return the sums from which a browser can recompute an analysis's results; None if that is not possible."""
     from fabric_fl.aggregation import encode
     from fabric_fl.analyses.browser_data import recomputation_metadata
     from fabric_fl.analyses.jobs.model_kind import committed_numbers, study_of
 
-    if not kind_of(task.model.kind).hooks.replay:  # Only then do its numbers follow from the model before.
+    if not kind_of(task.model.kind).hooks.replay:  # This kind cannot check a model against the one before it.
         return None
     study = recomputation_metadata(study_of(TrainingTask.from_spec(task)), committed_numbers(blob), table)
     return None if study is None else CommittedTotals(encode(blob), study)

@@ -130,7 +130,7 @@ def home_route(
         if not step.buttons:
             return bool(step.must or step.task)  # Hide general suggestions, which the page already makes.
         decision = step.buttons[0].decision
-        if decision == "part" and step.task in own.begun - own.stuck:
+        if decision == "part" and step.task in own.begun - own.stuck:  # Its job for the task is started.
             return False
         return person(request) is None or not organisation.signs or may_decide(request, organisation, decision)
 
@@ -178,11 +178,7 @@ def home_route(
 
 
 def _training_card(view: View, name: str) -> TrainingCard:
-    """Return the home page's card for a training task.
-
-    It has the task's summary, the organisations ranked by contribution, and warnings about zero, copied or harmful
-    updates.
-    """
+    """Return the home page's card for a training task, with the organisations ranked by contribution."""
     scored = queries.recent_contributions(view.snapshot, name)
     values = [(who, total.contribution) for who, total in scored.totals.items() if total.contribution is not None]
     ranked = dict(sorted(values, key=lambda item: -item[1]))

@@ -88,7 +88,7 @@ def data_routes(
         )
 
     def named(form: FormFields) -> StoredTable:
-        """Return the table that a form names. One for an unsent question is its owner's, or an administrator's."""
+        """Return the table that a form names. Only its owner or an administrator gets the table of an unsent draft."""
         assert files is not None
         assert form.person is not None
         number = form.text("table")

@@ -1,4 +1,9 @@
-"""`/ask`: pages on which an analyst adds a table, drafts an analysis of it, and invites other organisations to it."""
+"""`/ask`: pages on which an analyst adds a table, drafts an analysis of it, and invites other organisations to it.
+
+The analysis is called a question. Its form entries are saved as a `Draft`, from which a schema and a plan are derived.
+The analyst reviews the plan and sends it, which creates a task on the ledger. A correction is a new question that
+`replaces` an earlier one.
+"""
 
 from __future__ import annotations
 
@@ -333,10 +338,7 @@ class _QuestionHandlers:
         return understood
 
     async def _try_interpret_draft(self, draft: Draft) -> tuple[InterpretedQuestion | None, TableError | None]:
-        """Return (result of `_interpret_draft`, None), or (None, error) if the draft's table cannot be read.
-
-        The result is the schema and the analysis that follow from the draft's table and the analyst's form entries.
-        """
+        """Return (result of `_interpret_draft`, None), or (None, error) if the draft's table cannot be read."""
         try:
             return await self._interpret_draft(draft), None
         except TableError as error:

@@ -92,7 +92,7 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
     """
 
     def draft(snapshot: Snapshot, sent: QueryParams, *, whole: bool) -> tuple[dict[str, Any], TaskDraft]:
-        """Return the form's fields, filled in, and the task that they describe."""
+        """Return the form's fields and the task that they describe. `whole` also fetches a copied task's weights."""
         filled = _form_values(snapshot, sent)
         if filled["table"] and not filled["columns"].strip():
             remedy = "Choose it under “Column to predict”."
@@ -200,6 +200,7 @@ def _form_values(snapshot: Snapshot, sent: QueryParams) -> dict[str, Any]:
     fields |= _masking_fields(sent.get("updates"), fields["groups"].strip(), fields["parts"].strip())
     trainers, validators = len(fields["trainers"]), len(fields["validators"])
     together = trainers if fields["groups"] else min(2, trainers)
+    # Defaults: the quorum `q` is a majority of the validators, and each round selects all trainers (`k`).
     numbers = {"q": validators // 2 + 1, "k": trainers, "min_updates": together}
     return {**{name: str(number) for name, number in numbers.items()}, **fields}
 

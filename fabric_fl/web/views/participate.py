@@ -1,4 +1,9 @@
-"""`/tasks/TASK/part`: the page on which a data manager maps a table's columns to a task, and starts its job."""
+"""`/tasks/TASK/part`: the page on which a data manager maps a table's columns to a task, and starts its job.
+
+The data manager adds a table, and answers questions on how to read it, such as which header is which column. A dry run
+then looks for errors. Starting the job, a background `participant run`, also requests an approver's consent if the
+organisation needs it. Until the main task exists, the page uses the preliminary task that collects histograms.
+"""
 
 from __future__ import annotations
 
@@ -454,6 +459,7 @@ class _PartHandlers:
         needs_file = invited.brings not in (NOTHING, PROGRAM)
         is_ready = problem is None and (table is None or table.is_ready) and (file is not None or not needs_file)
         if "begin" not in form or not is_ready or (await self.previews.rehearsed(invited, file, table))[1] is not None:
+            # `again` tells the page that answers were just saved. It is omitted if htmx has sent the form.
             return RedirectResponse(request.url.path + "?again" * ("hx-request" not in request.headers), 303)
         if table is not None and form.get("shown") != preview_fingerprint(table):
             return RedirectResponse(f"{request.url.path}?again=changed", 303)
@@ -503,10 +509,7 @@ def _approval_status(job_services: JobServices, task: str, record: Task) -> Appr
 
 
 def _current_step(state: JobState | None, table: TablePreview | None, approval: Approval | None) -> str:
-    """Return which step the page for joining a task highlights.
-
-    The steps are choosing a data file, mapping its columns, waiting for an approval, and running the job.
-    """
+    """Return the step that the page highlights: choosing a file, mapping its columns, approval, or running the job."""
     if state is None:
         return _COLUMNS if table else _FILE
     is_stopped = (

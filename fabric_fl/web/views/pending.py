@@ -1,4 +1,8 @@
-"""Build the page of an analysis or training task that has no result yet: whom it waits for, and what users can do."""
+"""Build the page of an analysis or training task that has no result yet: whom it waits for, and what users can do.
+
+A *question* is such a task with its helper tasks. One of these may first collect the *initial counts*, which are
+histograms of each organisation's columns. The main task is created only after that.
+"""
 
 from __future__ import annotations
 

@@ -70,10 +70,7 @@ class Preview:
         return self.task.data is not None and has_rounded_counts(DataSpec.from_text(self.task.data).counted)
 
     def counted(self, column: Column) -> list[tuple[str, int]]:
-        """Return the histogram that would be sent for a column, as (label, count) pairs without the zero counts.
-
-        A label names a numeric bin, a category, or the missing values.
-        """
+        """Return the histogram that would be sent for a column, as (bin or category, count) pairs without zeros."""
         missing, *value_counts = self.counts[column.name]
         if isinstance(column, Number):
             names = [_bin_label(column, index) for index in range(CELLS)]

@@ -131,10 +131,7 @@ def pending_action(view: View, line: QuestionLine) -> PendingAction | None:
 
 
 def _open_question_entry(view: View, question: Question, line: QuestionLine) -> Entry:
-    """Return the list entry of an unfinished analysis or training task, with the user's next action.
-
-    For a training task, the entry also says how many of the planned models are committed.
-    """
+    """Return the list entry of an unfinished analysis or training task, with the user's next action."""
     needed, task = pending_action(view, line), question.task
     is_ours = line.validity.creator == view.caller.msp_id and ANALYST in view.roles
     if needed is None and is_ours and line.progress.stage == stages.STOPPED:

@@ -1,4 +1,8 @@
-"""The result page of a finished analysis: its main finding, charts, excluded records, limitations and methods."""
+"""The result page of a finished analysis: its main finding, charts, excluded records, limitations and methods.
+
+A *question* is the analysis's task with its helper tasks. One of these may compute the *benefit*: whether the federated
+model predicts better than each organisation's own.
+"""
 
 from __future__ import annotations
 

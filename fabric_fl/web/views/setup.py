@@ -46,9 +46,9 @@ class StartPage(NonRefreshingPage):
     own: queries.Member | None
     """The organisation; None until it has registered its name."""
     has_people: bool
-    """Whether the second step is done."""
+    """Whether the second step, inviting colleagues and deciding about approvals, is done."""
     colleagues: Sequence[Colleague]
-    """The people who are let in."""
+    """The users who have been invited."""
     needs_approval: bool
     """Whether the organisation takes part only with an approval."""
     others: Sequence[queries.Member]
@@ -56,7 +56,7 @@ class StartPage(NonRefreshingPage):
     unregistered: Sequence[str]
     """The MSP IDs of other members that have not registered a name yet."""
     lacking: int
-    """How many more organisations a question needs."""
+    """How many more organisations must register before an analysis can use secure aggregation."""
     is_local: bool
     """Whether only this computer reaches the pages."""
     links: Mapping[str, str] = field(default_factory=dict)
@@ -96,7 +96,7 @@ def start_routes(service: Service, pages: Pages, rules: AccessRules, workspace: 
         return pages.show(request, page, 200 if problem is None else 422)
 
     def let_in(form: Mapping[str, str], by: Actor, origin: str) -> dict[str, str]:
-        """Let in the people that the form names, and return their links."""
+        """Invite the form's users, require approvals unless it says no, and return the invitation links by user ID."""
         is_approved = form.get("approval") != "no"
         invited = [users.invite(name, roles, by) for name, roles in _people_from_form(form, is_approved=is_approved)]
         if is_approved:

@@ -1,4 +1,7 @@
-"""Decide which controls a task's page offers: cancel, withdraw, continue as a new task, or elect validators."""
+"""Decide which controls a task's page offers: cancel, withdraw, continue as a new task, or elect validators.
+
+A *question* is a main task with its helper tasks. Withdrawing it also marks its result as not to be used.
+"""
 
 from __future__ import annotations
 
@@ -50,10 +53,7 @@ class TaskControls:
 
 
 def task_controls(ledger: FLLedger, me: str, question: Question) -> TaskControls:
-    """Return which buttons the organisation `me` gets on a task's page.
-
-    The buttons cancel the task, withdraw it with a reason, continue it as a new task, or vote for other validators.
-    """
+    """Return which buttons the organisation `me` gets on a task's page."""
     task = question.current
     status, kind, is_ours = ledger.status(task.id), kind_of(task.model.kind), task.sponsor == me
     has_result = question.task is not None and status.head.j > 0 and (status.finished or not kind.results)

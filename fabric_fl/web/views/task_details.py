@@ -38,7 +38,7 @@ class DataPage(Page):
     template = "data.html"
 
     task: str
-    """The question's name."""
+    """The name of the main task, which may not have been created yet."""
     state: str
     """Counting, running, finished or cancelled."""
     columns: tuple[queries.CountedColumn, ...] = ()
@@ -46,7 +46,7 @@ class DataPage(Page):
     question: str = ""
     """What the task predicts, in a sentence."""
     counted: str | None = None
-    """The ID of the task of the initial counts; None if there are no counts."""
+    """The ID of the preliminary task that collected the columns' histograms; None if there are none."""
     least: int = 0
     """The smallest count that is published."""
     has_rounded_counts: bool = False

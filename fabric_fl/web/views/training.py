@@ -167,11 +167,7 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
 
 
 def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
-    """Return a task's table of earnings: how much each organisation's updates contributed, and the tokens it was paid.
-
-    The highest contribution comes first. The result also has a chart of the contributions, and any warnings about zero,
-    copied or harmful updates.
-    """
+    """Return each organisation's contribution to a task and its payment, with a chart and warnings about updates."""
     scored = queries.recent_contributions(snapshot, task.id)
     values = {msp_id: total.contribution for msp_id, total in scored.totals.items()}
     rows = sorted(
@@ -197,10 +193,7 @@ def _metric_plots(snapshot: Snapshot, name: str) -> tuple[Plot, ...]:
 
 @until_next_settlement
 def _contribution_plot(snapshot: Snapshot, name: str) -> Plot | None:
-    """Return a line chart of how much each organisation's updates contributed in a task's recent rounds.
-
-    Return None if fewer than two rounds have been scored.
-    """
+    """Return a chart of each organisation's contribution in recent rounds; None unless two rounds were scored."""
     return contribution_plot(
         queries.recent_contributions(snapshot, name), require_record(snapshot, Task, name).trainers
     )

@@ -1,7 +1,4 @@
-"""`/training`: list all training tasks, each with its state, progress and main metric.
-
-The home page shows the same summaries.
-"""
+"""`/training`: list all training tasks, each with its state, progress and main metric."""
 
 from __future__ import annotations
 

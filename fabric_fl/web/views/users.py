@@ -1,4 +1,8 @@
-"""`/people`: an administrator invites colleagues, and assigns their roles."""
+"""`/people`: an administrator invites colleagues, and assigns their roles.
+
+The page also sets whether an approver must consent before the organisation joins a task. Turning that off (`ending`) is
+normally only a proposal, which an approver must confirm.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""`/tasks/TASK/check`: validate a model on the organisation's own patients; an approver can publish the result."""
+"""`/tasks/TASK/check`: validate a model on the organisation's own patients; an approver can publish the result.
+
+A data manager adds a table. If its columns do not all match the model's schema automatically, they answer questions on
+how to read it. The model is then evaluated, and the table deleted. To *sign* the result publishes it on the ledger.
+"""
 
 from __future__ import annotations
 
@@ -97,7 +101,7 @@ class _LocalValidation:
         self._choices.save(f"{name}/check", choice)
 
     def model_of(self, name: str) -> tuple[Task, Model, str]:
-        """Return a task, the model that people use, and who has checked it."""
+        """Return a task, its recommended model, and a sentence on the organisations that have validated that model."""
         with self.service.snapshot() as snapshot:
             record, ledger = require_json(snapshot, Task, name), mirrored_ledger(snapshot, self.service.caller)
             task, model = read_task(record), ledger.model(name, queries.number_to_use(snapshot, record))

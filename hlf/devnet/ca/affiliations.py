@@ -21,7 +21,7 @@ from hlf.devnet.ca.identities import describe
 from hlf.devnet.ca.registry import RegisteredIdentity
 from hlf.devnet.ca.request import Request
 
-_AFFILIATION_CHANGED = 3
+_AFFILIATION_CHANGED = 3  # the reason code for revoking a certificate (RFC 5280)
 
 
 def list_affiliations(ca: FabricCA, request: Request) -> dict[str, Any]:

@@ -27,7 +27,7 @@ from hlf.devnet.ca.fabricca import Caller, FabricCA
 from hlf.devnet.ca.registry import REVOKED, IssuedCertificate, authority_key_hex, serial_hex
 from hlf.devnet.ca.request import Request
 
-_REASONS = {
+_REASONS = {  # the reason codes for revoking a certificate (RFC 5280)
     "unspecified": 0,
     "keycompromise": 1,
     "cacompromise": 2,
@@ -83,7 +83,7 @@ def generate_crl(ca: FabricCA, request: Request) -> dict[str, Any]:
     caller = ca.authenticate_token(request).identity
     ca.check_name(request)
     permissions.require(caller, attributes.GEN_CRL)
-    limits = {
+    limits = {  # seconds since 1970; 0 means no limit
         key: _parse_body_time(request, key) for key in ("revokedafter", "revokedbefore", "expireafter", "expirebefore")
     }
     for kind, code in (("revoked", INVALID_REVOKED_AFTER), ("expire", INVALID_EXPIRED_AFTER)):

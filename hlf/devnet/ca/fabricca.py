@@ -36,7 +36,7 @@ from hlf.identity import CERTIFICATE_ERRORS, Identity
 VERSION = "1.5.21"
 """The Fabric CA version whose REST API is implemented. Clients display it."""
 
-_MAX_FAILURES = 10
+_MAX_FAILURES = 10  # wrong secrets in a row that lock an identity
 _AFFILIATIONS = ("org1", "org1.department1", "org1.department2", "org2", "org2.department1")
 
 
@@ -220,6 +220,7 @@ def authority_key_hex_of(authority: CertificateAuthority) -> str:
 
 
 def _check_enrollments(identity: RegisteredIdentity) -> None:
+    """Reject an identity that is revoked, or whose enrolments (`state`) have reached its limit; -1 is no limit."""
     if identity.state == REVOKED:
         raise not_authenticated(f"{identity.id!r} is revoked")
     if identity.max_enrollments != -1 and identity.state >= identity.max_enrollments:

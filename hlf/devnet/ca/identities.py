@@ -1,4 +1,7 @@
-"""Fabric CA's identity endpoints: register, list, read, modify and remove identities."""
+"""Fabric CA's identity endpoints: register, list, read, modify and remove identities.
+
+In a request, the affiliation "." means the root, which is stored as "". An empty one means that none was given.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ from hlf.devnet.ca.fabricca import FabricCA
 from hlf.devnet.ca.registry import RegisteredIdentity
 from hlf.devnet.ca.request import Request
 
-_CESSATION_OF_OPERATION = 5
+_CESSATION_OF_OPERATION = 5  # the reason code for revoking a certificate (RFC 5280)
 
 
 def register(ca: FabricCA, request: Request) -> dict[str, Any]:
@@ -150,7 +153,7 @@ def _register_from_request(
     if affiliation and not ca.registry.has_affiliation(affiliation):
         raise not_authorized(f"there is no affiliation '{affiliation}'")
     _check_attributes(requested, caller)
-    enrollments = request.integer("max_enrollments") or -1
+    enrollments = request.integer("max_enrollments") or -1  # Absent or 0 becomes -1, which means no limit.
     if enrollments < -1:
         message = f"Max enrollment in registration request may not be less than -1, but was {enrollments}"
         raise RequestRefused(400, MAX_ENROLLMENTS, message)

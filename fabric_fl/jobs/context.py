@@ -77,9 +77,16 @@ class RunOptions:
 class OrganisationContext:
     """The ledger client, blob stores, trainer and settings that all jobs of one organisation share.
 
-    Fields that are not listed here are described as arguments of `Participant`.
-
     Attributes:
+        msp_id, ledger: The organisation's ID in Fabric, and its ledger client.
+        private, spent: Its folder for files that it does not share, and its file of spent privacy budgets, if any.
+        store, others: Its own blob store, and the other organisations' stores by MSP ID.
+        trainer, worker: The object that trains and evaluates, and the one that sums updates in a separate process.
+        on_step: Called with (step, task, round) after each completed step.
+        masked_only: Whether to reject training in which validators could read its updates.
+        keep: "horizon" deletes the files of rounds older than a task's `horizon_rounds`; "all" deletes nothing.
+        is_dismissed: Returns whether the other organisations have dismissed this one.
+        rules: The privacy rules that an analysis must meet before the organisation joins it.
         notify: Callback for messages that the user should see at once; `on_wait` of `Participant`.
         approvals: Checks whether the organisation's staff have approved or declined a task.
         create_if_counted: Callback that takes the ID of a task that this program has requested, and creates the task if
@@ -128,7 +135,7 @@ class OrganisationContext:
         """Make `trainer` the object that trains and evaluates models for this organisation from now on.
 
         If the trainer supports it, it is given a folder for its private files, the organisation's privacy rules for
-        analyses, and the record of which duplicate examples were held out before, so that they stay held out.
+        analyses, and `holdouts`. That lists the duplicate records held out earlier, so that it never trains on them.
         """
         self.trainer = trainer
         if not isinstance(trainer, NoData):
@@ -136,7 +143,7 @@ class OrganisationContext:
         if (hold_out := abilities(trainer).hold_out_as_before) is not None:
             hold_out(self.holdouts)
         if (keep_in := abilities(trainer).keep_in) is not None:
-            keep_in(self.private / ".training")  # no task has such an id
+            keep_in(self.private / ".training")  # Tasks have folders here too, but no task's ID can be this name.
         if self.table is not None:
             self.table.belongs_to(self.private, self.rules)
 
@@ -207,6 +214,8 @@ class JobContext:
         if task.own is not None:
             self.trainer = cast("Trainer", OwnLayers(self.trainer, task, self.private))
         self.journal = Journal(self.private, task.id)
+        # The user's own code may draw noise from its seeds. Other members could recompute a public seed and subtract
+        # that noise, so such code gets seeds from the organisation's secret, unless the user sets `public_seed`.
         is_secret = runs_own_code(self.trainer) and not options.public_seed
         self.seeds = Seeds(task, self.msp_id, self.private if is_secret else None)
         self.training = replace(TrainingTask.from_spec(task), evaluation_seed=None if is_secret else 0)

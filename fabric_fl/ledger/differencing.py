@@ -115,6 +115,8 @@ def exposed_updates(
         replace(each, purpose=known.get(each.purpose or "", each.purpose))
         for each in (task, *(other for other in others if other.id != task.id and other.masking is not None))
     )
+    # A task without a purpose may use any data, so it is combined with the tasks of every purpose. If `task` has none,
+    # it is checked once for each purpose that the others name.
     purposes: set[str | None] = {other.purpose for other in masked} - {None}
     if task.purpose is not None or not purposes:
         purposes = {task.purpose}
@@ -156,6 +158,7 @@ def safe_trainers_hint(
         again = replace(task, trainers=other.trainers, masking=replace(other.masking, v=MASKING))
         if not exposed_updates(again, others, same, weights):
             others_again = f"the trainers of {other.id} ({listed(other.trainers)}) again"
+            # Adding or removing three trainers at once makes the difference a sum of three updates, not one or two.
             return (
                 f"This would reveal no update: {others_again}, or three more or three fewer of them at once, in one "
                 "group."
@@ -166,8 +169,9 @@ def safe_trainers_hint(
 def _exposures_from_sums(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
     """Yield the members' updates that can be solved for from the sums published by `task` and the tasks in `others`.
 
-    Each of these secure aggregation tasks publishes weighted sums of its members' updates. An update is yielded only if
-    a sum of `task` can take part in the solution.
+    Each task publishes weighted sums of updates. An update is yielded only if a sum of `task` can take part in the
+    solution. Elimination finds just one solution, but a sum can replace another with the same `joined` ID in some
+    solution, so it is enough to compare these IDs.
     """
     tasks = (task, *others)
     sums = dict(zip((task.id for task in tasks), _reduced_sums(tasks, weights), strict=True))
@@ -257,7 +261,7 @@ class _Elimination:
         self.rows: dict[int, _Row] = {}  # by pivot index
         self.basis: list[_Group] = []  # linearly independent groups
         self.parts: dict[_Group, tuple[int, ...]] = {}  # by group, the basis indices that it depends on
-        self.linked: list[int] = []  # union-find parents: basis groups that can replace each other
+        self.linked: list[int] = []  # by basis index, its union-find parent; `joined` describes the sets
         for group in groups:
             self._add_equation(group)
 
@@ -290,8 +294,8 @@ class _Elimination:
     def joined(self, group: _Group) -> int:
         """Return an ID for the set of published sums to which one group's sum of updates is tied by linear dependence.
 
-        If several sums are linearly dependent, they get the same ID: an attacker could compute any one of them from the
-        others.
+        If a sum is a combination of basis sums (`self.basis`), it and those that it needs get one ID: an attacker could
+        compute any one of them from the rest. Sets that share a sum are merged, by union-find.
         """
         return self._union_find_root(self.parts[group][0])
 

@@ -50,8 +50,8 @@ class TableVersions:
         is a member that could compute the update, or None if anyone could.
         """
         sums = self._tables_in_each_sum(tasks)
-        # These members use a later table version. Without any, `cases` stand as they are. Otherwise each case is tried
-        # for anyone (None), for its original reader, and for each of these members, which know all their own versions.
+        # `several` lists the members with a table other than version 1. If there are none, all cases remain. Otherwise
+        # a case remains if anyone (None), `case.to` or one of `several` (using its own tables) can compute the update.
         several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})
         left = []
         for case in cases:
@@ -108,6 +108,7 @@ def _rank(sums: Sequence[frozenset[_Table]], tables: Sequence[_Table]) -> int:
     """Return the rank of the 0/1 matrix with a row for each sum and a column for each organisation's data table.
 
     An element is 1 if that secure aggregation sum includes that table. The rank is computed modulo a large prime.
+    Unlike `differencing.py`, this needs no weights: only analyses are checked here, and they give members weight 1.
     """
     rows, rank = [[int(table in sum_) for table in tables] for sum_ in sums], 0
     for place in range(len(tables)):

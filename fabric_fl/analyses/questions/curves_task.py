@@ -1,4 +1,8 @@
-"""Create the follow-up task that computes survival curves after the main analysis, unless it already exists."""
+"""Create the follow-up task that computes survival curves after the main task, unless it already exists.
+
+The main task computes the result of an analyst's question. Its plan (`DataSpec.plan`) is the analysis plan that the
+organisations approve, which can ask for survival curves too.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +37,9 @@ def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
 
     Raises:
         LedgerRefused: A different task already has this name (FL-CONFLICT).
-        StudyError: Too few people were counted.
+        StudyError: The curves' options do not fit the schema, or the counts before the main task show too few people.
     """
+    # Only a main task is followed by curves. For a counting or follow-up task, `name_of` gives the main task's ID.
     terms = None if task.data is None or kind_of(task.model.kind).is_counting else DataSpec.from_text(task.data)
     if terms is None or terms.plan is None or not terms.plan.curves or name_of(task) != task.id:
         return None
@@ -54,6 +59,7 @@ def _spec(task: Task, terms: DataSpec) -> tuple[dict[str, Any], bytes]:
     described = describe_study(ModelRequest(CURVES, terms.plan.curves, terms, len(task.trainers)))
     model, initial = described.encoded()
     record = task.to_json()
+    # Copy the main task's members and settings, if set; then add what every survival task requires, and its rounds.
     shared = {name: record[name] for name in (*SHARED, "start") if record.get(name) is not None}
     given = {**shared, **KINDS[CURVES].fixed(len(task.trainers)), **described.task}
     return with_defaults(given | {"schema": 1, "id": curves_id(task.id), "model": model, "data": task.data}), initial

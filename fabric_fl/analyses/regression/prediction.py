@@ -31,7 +31,7 @@ from fabric_fl.tabular.distributions import quantile, wilson
 
 _INTERCEPTS, _CELLS, _RANGES = 17, 80, 10  # numbers of trial intercepts, histogram bins and calibration groups
 _HUNDREDTHS = 100
-_TENTHS = 10
+_TENTHS = 10  # Predicted outcomes are sent in units of 0.1. The class `Tenth` is unrelated: it is a calibration group.
 
 
 def prediction_sizes(family: str) -> tuple[dict[str, int], ...]:
@@ -47,7 +47,8 @@ def prediction_sizes(family: str) -> tuple[dict[str, int], ...]:
 def outcome_sizes(records: Records) -> tuple[int, int]:
     """Return two 0/1 flags that say whether an organisation has enough people in the rarer of the two outcome groups.
 
-    The first flag is for half the minimum cell size, and the second for the full size; see `size_flags`.
+    The flags are for half the minimum cell size and for the full size. Half is enough if three organisations reach it;
+    otherwise two must reach the full size before the AUC is published (`are_enough`).
     """
     smallest = smallest_group(records.table.by_group(), records.outcomes.astype(np.int64), 2)
     return size_flags(smallest, records.table.schema.least)
@@ -74,6 +75,7 @@ class Predictions:
     def _centre(self) -> float:
         """Return the outcome's overall log-odds (logistic) or log rate (Poisson) in all organisations' records."""
         state = self.state
+        # In a Poisson regression, `state.squares` holds the total time at risk, despite its name.
         others = state.records - state.outcome_sum if self.family == LOGISTIC else state.squares
         return math.log((state.outcome_sum or 0.5) / (others or 0.5))
 
@@ -84,7 +86,10 @@ class Predictions:
 
     @property
     def _reach(self) -> float:
-        """Return the half-width of the risk score histogram: at least four standard deviations, but at most 10."""
+        """Return the half-width of the risk score histogram, in units of log-odds (log rate for Poisson).
+
+        It is four times an upper bound on the scores' standard deviation, limited to between 1 and 10 of these units.
+        """
         return min(max(4 * float(np.abs(self.state.beta[int(self.is_common) :]).sum()), 1.0), 10.0)
 
     @property
@@ -103,6 +108,7 @@ class Predictions:
 
     def _scores(self, own: OwnFit) -> Float64:
         """Return each record's risk score: its linear predictor, centred on the overall log-odds or log rate."""
+        # The fit subtracted `own.origin`, the first record's predictors (0 with a common intercept), so add it back.
         # Rounding makes the scores of equal records equal, in whatever order the products were added.
         return np.round(own.fitted.linear + own.origin @ own.beta - self._mean + self._centre, 10)
 
@@ -150,14 +156,17 @@ class Predictions:
         scores, beta = (self._edges[:-1] + self._edges[1:]) / 2, self.state.beta
         risks = expit(scores + self._shift(known))
         weights, direction = known["logits"] * risks * (1 - risks), matrix @ beta
+        # The weighted mean score lies `distance` above the plain mean. `direction / (beta @ direction)` is the slope of
+        # each predictor on the score, so `moved` is how far its weighted mean lies from its plain mean.
         distance = float(np.average(scores, weights=weights)) - self._centre
         moved = direction * distance / (float(beta @ direction) or 1.0)
+        # At the weighted mean, only the intercept is uncertain, and its variance is 1 / the total weight.
         return 1 / float(weights.sum()), self.state.mean / self.state.deviation + moved
 
     def _cuts(self, known: Known, least: int) -> list[float]:
         """Return the values of the centred linear predictor at which one calibration group ends and the next begins.
 
-        Each group is predicted to hold at least a tenth of all outcomes, and at least `least` people both with and
+        Each group is predicted to hold at least 10% of all outcomes, and at least `least` people both with and
         without the outcome.
         """
         edges, people = self._edges, known["logits"]
@@ -205,6 +214,7 @@ def _own_auc(scores: Float64, records: Records) -> list[float]:
     correct, pairs = np.where(is_case, below, above), np.where(is_case, len(others), len(cases))
     auc = float(correct.sum() / pairs.sum())
     influence = np.bincount(records.table.by_group(), correct - auc * pairs) / (len(cases) * len(others))
+    # Two significant digits avoid sending a large number of pairs exactly. All three terms use this rounded weight.
     weight = _two_digits(len(cases) * len(others))
     variance = float(influence @ influence) + 1 / 12 / _HUNDREDTHS**2  # The second part is that of the rounding.
     return [weight, weight * round(_HUNDREDTHS * auc), _two_digits(weight**2 * variance)]

@@ -30,7 +30,7 @@ from fabric_fl.tabular.offline_rl.transitions import Log
 
 logger = logging.getLogger(__name__)
 
-_DEFAULT_HOLDOUT = 0.2  # This share of the log is held out if an environment measures the reward.
+_DEFAULT_HOLDOUT = 0.2  # The share of the log held out for the loss if `holdout` is a Gymnasium environment.
 _EPISODES = 10
 _MAX_EPISODE_STEPS = 1000  # An episode is cut off after this many steps.
 _MAX_MEAN_REWARD = 100  # The limit for the mean absolute reward, in units of the task's scale.

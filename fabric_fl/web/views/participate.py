@@ -3,6 +3,7 @@
 The data manager adds a table, and answers questions on how to read it, such as which header is which column. A dry run
 then looks for errors. Starting the job, a background `participant run`, also requests an approver's consent if the
 organisation needs it. Until the main task exists, the page uses the preliminary task that collects histograms.
+The stored `TableChoice` has the answers on how to read the table (`said`) and the people who gave them (`hands`).
 """
 
 from __future__ import annotations
@@ -101,7 +102,8 @@ class JobServices:
 
         Args:
             task: The task's ID.
-            unapproved: Whether its approval was withdrawn. A process that was started elsewhere then stops itself.
+            unapproved: Whether its approval was withdrawn. If so, a `participant run` that this web interface did not
+                start causes no `JobError`, because it notices the withdrawal and stops itself.
 
         Raises:
             JobError: A process that was started elsewhere is taking part.
@@ -143,6 +145,8 @@ class JobServices:
         """Return whether approvers let the organisation join a task: yes, no, not yet, or no approval is needed.
 
         An approval counts only if it applies to the table and the analysis plan of the task's latest approval request.
+        The request's `basis` has digests of the task, the reading options and the data. Its `export` is a sample of the
+        table's row hashes, by which an updated version of the table is recognised.
         """
         request = self.approvals.latest_request(task)
         return self.approvals.consent(
@@ -252,13 +256,13 @@ class PartPage(Page):
     template = "part.html"
 
     task: str
-    """The question's ID."""
+    """The main task's ID, which names the analyst's question even before that task exists."""
     question: str
     """The question in words; empty if the task has no columns."""
     report: queries.TaskReport
     """The progress of the current task."""
     plan: Plan | None
-    """The creator's message, the last day and the patients; None if the task has no plan."""
+    """The analysis plan, with the creator's message, the last day to join and the study population; None if absent."""
     sentences: Sequence[str]
     """The plan in sentences."""
     contact: str
@@ -278,7 +282,7 @@ class PartPage(Page):
     brings: str
     """The input that the organisation must provide: a table, arrays, a log, nothing, or a program."""
     command: str
-    """The command with which to take part, for servers that cannot sign."""
+    """The command for taking part, shown if the web interface cannot sign transactions (it runs without `--sign`)."""
     steps: Sequence[str]
     """The steps of taking part."""
     step: str
@@ -342,7 +346,8 @@ class _TablePreviews:
                 return file, None, None
             earlier = dict(self._job_services.choices.earlier_mappings)
             arguments = (invited.terms, file.path, choice.said, earlier, self._job_services.settings)
-            key = (repr(arguments), self._service.changes.number)  # other analyses may have begun since
+            # The preview depends on earlier analyses, so the key has a counter that rises when the ledger changes.
+            key = (repr(arguments), self._service.changes.number)
             table = await self._cache.get(
                 key, lambda: run_in_subprocess(preview_table, *arguments, invited.task, seconds=seconds_for(file.size))
             )
@@ -434,10 +439,10 @@ class _PartHandlers:
         task, form = request.path_params["task"], await posted_form(request)
         old, new, who = self.job_services.choices.of(task), form.get("file", ""), logged_in(request).actor
         if new:
-            self.job_services.tables.of(who, new)  # or it is rejected
+            self.job_services.tables.of(who, new)  # This raises FileRefused unless this user added the table.
         invited = self._invitation(task)
         table = (await self.previews.seen(invited, TableChoice(new, old.said)))[1]
-        # most likely the same table, in which a cell was corrected
+        # Keep the answers if the new table has all the headers that they map: it is probably a corrected copy.
         is_same = not new or (table is not None and old.said.columns.keys() <= {*table.headers})
         said = old.said if is_same else ReadingOptions(missing=self.job_services.choices.missing_words)
         if new and invited.terms is not None:

@@ -211,6 +211,9 @@ def test_column_that_names_the_organisations_is_rejected(study):
     assert "--accept" in refused.value.remedy
     release.task_file.write_text(release.task_file.read_text().replace("age, prison", "age"))
     require_no_site_column(ledgers["Org1MSP"], read_task_file(release.task_file).spec)  # nothing is added up by it
+    release.task_file.write_text(release.task_file.read_text().replace(", columns: [age]", ""))
+    with pytest.raises(SiteColumnError):  # By default, a regression uses every column.
+        require_no_site_column(ledgers["Org1MSP"], read_task_file(release.task_file).spec)
 
 
 def test_initial_counts_of_an_earlier_version_are_reused(study):

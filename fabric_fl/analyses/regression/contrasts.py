@@ -211,7 +211,7 @@ class Contrasts:
         return f"fewer than {2 * least} in all; counted with {joined or against}"
 
     def _joined(self, place: int) -> str:
-        """Return the name of the level into which a small level is merged; "" if there are only two levels."""
+        """Return what a small level is merged into: another level, or "the mean" for missing numbers; or nothing."""
         factor = self._design.terms.terms[place].factors[0]
         if isinstance(factor.column, Number):
             return "the mean" if factor.kind == "missing" else ""

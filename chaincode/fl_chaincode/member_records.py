@@ -9,9 +9,9 @@ from fl_chaincode.governance import privacy_accountant
 
 ACTIVE, SUSPENDED, WITHDRAWN = "active", "suspended", "withdrawn"
 ADD, REMOVE, SUSPEND, REINSTATE, CANCEL = "add", "remove", "suspend", "reinstate", "cancel"
-ADMIT, DISMISS = "admit", "dismiss"
-ON_THE_CHANNEL = (ADMIT, DISMISS)
-"""Motions about the channel's membership, which also need administrators' signatures on a configuration update."""
+ADMIT, DISMISS, ORDERERS = "admit", "dismiss", "orderers"
+ON_THE_CHANNEL = (ADMIT, DISMISS, ORDERERS)
+"""Motions that change the channel, and so also need administrators' signatures on a configuration update."""
 MOTIONS = (ADD, REMOVE, SUSPEND, REINSTATE, CANCEL, *ON_THE_CHANNEL)
 
 
@@ -41,13 +41,13 @@ class Consortium(Record):
 class Motion(Record):
     """``motion/<request_id>``: a proposal to the consortium and its votes; it takes effect once a majority is for it.
 
-    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss","subject","votes":[msp],
+    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss|orderers","subject","votes":[msp],
     "carried":bool}``, and ``"against":[msp]`` if a member opposes it.
 
-    `subject` is an organisation, or for ``cancel`` a task. A motion to admit an organisation to the channel, or to
-    dismiss it, may have two more fields. `attachment` holds details such as the organisation's request to join.
-    `signatures` holds the administrators' signatures on the channel configuration update, by MSP ID. A motion to admit
-    a guest, an organisation without its own peer, also has `operator`: the member whose peer the guest uses.
+    `subject` is an organisation, or for ``cancel`` a task. A motion to admit an organisation to the channel, to dismiss
+    it, or to change its orderers may have two more fields. `attachment` holds details such as the organisation's
+    request to join. `signatures` holds the administrators' signatures on the channel configuration update, by MSP ID. A
+    motion to admit a guest, an organisation without its own peer, also has `operator`: the member whose peer it uses.
     """
 
     PREFIX = "motion"

@@ -12,7 +12,7 @@ import click
 from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
-from fabric_fl.cli.support.printed_commands import home_or_profile
+from fabric_fl.cli.support.printed_commands import home_or_profile, runnable
 
 if TYPE_CHECKING:
     from fabric_fl.network.fabric.channelchange import ChannelChange
@@ -70,6 +70,10 @@ def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:
 def renew_orderer(orderer: str, file: Path, home: Path, out: Output) -> None:
     """Propose the new TLS certificate of ORDERER."""
     _write_proposal(_channel_change(home).renew_orderer(orderer), file, out, _ORDERING_MAJORITY)
+    restart = runnable(f"fabric-fl network restart {orderer}")
+    click.echo(
+        f"Once it is submitted, replace tls by tls.new in {home / 'fabric' / orderer}, and run `{restart}`.", err=True
+    )
 
 
 @channel.command("move-orderer")

@@ -19,7 +19,7 @@ _BY_VOTES = tuple(kind for kind in MOTIONS if kind not in ON_THE_CHANNEL)
 @click.group(
     cls=Group,
     headings={
-        "Members": ("show", "agree", "dismiss", "decline", "follow"),
+        "Members": ("show", "agree", "dismiss", "decline", "leave", "follow"),
         "Motions": ("motions", "vote", "retract"),
     },
 )

@@ -13,17 +13,13 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl.cli.support.following import PAUSE_S, follow_until_done, print_progress, with_no_wait
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
     from fabric_fl.network.membership.members import Members, MembershipProposal
     from fl_chaincode.records import Motion
-
-_PAUSE_S = 2.0
-_with_no_wait = click.option(
-    "--no-wait", is_flag=True, help="Do not wait for the others; the same command continues later."
-)
 
 
 @click.command()
@@ -32,7 +28,7 @@ _with_no_wait = click.option(
 @click.option(
     "--inside", is_flag=True, help="Accept addresses in your own network, after the newcomer has confirmed them."
 )
-@_with_no_wait
+@with_no_wait
 @with_profile
 @with_output
 def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Path, out: Output) -> None:
@@ -69,7 +65,7 @@ def decline(who: str, profile: Path, out: Output) -> None:
 
 @click.command()
 @click.argument("who")
-@_with_no_wait
+@with_no_wait
 @with_profile
 @with_output
 def dismiss(who: str, no_wait: bool, profile: Path, out: Output) -> None:
@@ -79,7 +75,7 @@ def dismiss(who: str, no_wait: bool, profile: Path, out: Output) -> None:
         _follow_motion(members, members.dismiss(session.msp_id_of(who)), who, no_wait=no_wait, out=out)
 
 
-@click.command(hidden=True)
+@click.command()
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @with_profile
 @with_output
@@ -104,27 +100,22 @@ def leave(yes: bool, profile: Path, out: Output) -> None:
 
 
 @click.command()
-@_with_no_wait
+@with_no_wait
 @with_profile
 @with_output
 def follow(no_wait: bool, profile: Path, out: Output) -> None:
-    """Update your part of the network after members have joined or left.
+    """Update your part of the network after members or orderers have joined or left.
 
-    `agree` and `dismiss` do this for the member concerned, and `coordinator serve --sign` for all members.
+    `agree` and `dismiss` do this for the member concerned, and the service or `coordinator serve --sign` for all.
     """
-    with open_session(profile) as session:
-        following = _membership_manager(profile, session.ledger).keep_following(
-            lambda line: click.echo(line, err=True), _PAUSE_S
-        )
-        # Each pass yields the changes that are still pending. Stop when there are none, or after one with `no_wait`.
-        waits = next(each for each in following if no_wait or not each)
+    waits = follow_until_done(profile, no_wait=no_wait)
     out.text("" if waits else "Your part of the network is up to date.", {"waits": waits})
 
 
 def _membership_manager(profile: Path, ledger: object) -> Members:
     from fabric_fl.network.membership.members import Members
 
-    return Members(profile, ledger, notify=lambda line: click.echo(line, err=True))  # type: ignore[arg-type]
+    return Members(profile, ledger, notify=print_progress)  # type: ignore[arg-type]
 
 
 def _confirm_words(question: MembershipProposal, heard: str | None) -> None:
@@ -165,14 +156,14 @@ def _follow_motion(members: Members, motion: Motion, name: str, *, no_wait: bool
     from fabric_fl.network.membership.members import outcome_sentence
 
     last_printed = ""
-    while waits := members.apply_motion(motion):
+    while waits := members.apply_motion(motion) or members.follow_first_orderer(motion):
         if waits != last_printed:
             click.echo(waits, err=True)
             last_printed = waits
         if no_wait:
             out.text(f"Your vote on {name} is recorded. The same command continues later.", motion.to_json())
             return
-        time.sleep(_PAUSE_S)
+        time.sleep(PAUSE_S)
         motion = members.reload_motion(motion)
     out.text(outcome_sentence(motion, name), motion.to_json())
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.cli.data import with_reading
+from fabric_fl.cli.network import offer_download
 from fabric_fl.cli.support.files import new_file, require_files
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import home_option
@@ -45,6 +46,11 @@ if TYPE_CHECKING:
     help="Address of your web interface, if the newcomer can reach it. Its request is then sent there.",
 )
 @click.option(
+    "--orderer/--no-orderer",
+    default=None,
+    help="Whether the newcomer runs an orderer. Default: the first three companies of a network do.",
+)
+@click.option(
     "--days",
     default=INVITATION_DAYS,
     show_default=True,
@@ -66,6 +72,7 @@ def invite(
     contact: str,
     task: str | None,
     page: str,
+    orderer: bool | None,
     days: int,
     target: Path,
     profile: Path,
@@ -76,7 +83,9 @@ def invite(
 
     with new_file(target) as file, open_session(profile) as session:
         model = b"" if task is None else _best_model_bytes(session, task)
-        invitation = Members(profile, session.ledger).invite(guest, contact, days=days, model=model, page=page)
+        invitation = Members(profile, session.ledger).invite(
+            guest, contact, days=days, model=model, page=page, orderer=orderer
+        )
         file.write_bytes(invitation.to_bytes())
     text = (
         f"{target} invites {guest}, until {invitation.ends:%A, %d %B %Y}. Send it to them. They run:\n  fabric-fl "
@@ -182,6 +191,8 @@ def join(
         else:
             if newcomer.needs_address and not host:
                 host = click.prompt("Host name at which the members can reach this computer", err=True)
+            if invited.engine == "fabric":
+                offer_download(home)
             request = newcomer.prepare(name or invited.guest, contact, host or "localhost", blobs)
         with new_file(target) as file:
             file.write_text(request.text, encoding="utf-8")

@@ -15,11 +15,13 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import redirect_stdout
 from pathlib import Path
 
 import click
 
 from fabric_fl import network as networks
+from fabric_fl.cli.network_backup import backup, restore
 from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, aligned, with_output
@@ -37,7 +39,7 @@ _CONSORTIUM = Path("network/consortium.yaml")
     headings={
         "Run a network": ("up", "status", "logs", "restart", "down"),
         "Set up Hyperledger Fabric": ("install", "share", "import", "package", "attach"),
-        "Keep it running": ("service", "renew", "upgrade"),
+        "Keep it running": ("service", "renew", "upgrade", "backup", "restore"),
     },
 )
 def network() -> None:
@@ -81,6 +83,8 @@ class _Listen(click.ParamType[tuple[int, Address]]):
 @click.option(
     "--orgs", type=click.IntRange(1, 50), help="Start org1 … orgN on this machine, without a consortium file."
 )
+@click.option("--host", help="Found a network between companies, which reach this computer at this host name.")
+@click.option("--name", help="With --host: your organisation's name.")
 @click.option("--engine", help="fabric or devnet; default: ENGINE, or Fabric if it is installed.")
 @click.option(
     "--chaincode",
@@ -104,6 +108,8 @@ class _Listen(click.ParamType[tuple[int, Address]]):
 def up(
     consortium: Path | None,
     orgs: int | None,
+    host: str | None,
+    name: str | None,
     engine: str | None,
     chaincodes: tuple[ExternalChaincode, ...],
     here: tuple[str, ...],
@@ -120,6 +126,13 @@ def up(
 
     if consortium and orgs:
         raise click.UsageError("Use either --orgs or --consortium.")
+    if host or name:
+        if not (host and name) or consortium or orgs or chaincodes or here or memory or engine not in (None, "fabric"):
+            raise click.UsageError(
+                "--host and --name go together. They found a network on Fabric, with only your site."
+            )
+        _found(name, host, dict(listen), home, out)
+        return
     place = Home.at(home)
     last = load_requested(place) if place.record.exists() else None
     wanted = _choose_consortium(consortium, orgs, last)
@@ -148,6 +161,34 @@ def up(
     )
     if running.plan.engine == "devnet" and "devnet" not in (engine, os.environ.get("ENGINE")):
         click.echo(_fabric_advice(place), err=True)
+
+
+def _found(name: str, host: str, listen: dict[int, Address], home: Path, out: Output) -> None:
+    from fabric_fl.network.fabric.consenters import fault_tolerance
+    from fabric_fl.network.founding import found
+
+    offer_download(home)
+    running = found(name, host, home=home, listen=listen, notify=lambda line: click.echo(line, err=True))
+    profiles = [shown(profile) for profile in running.profiles()]
+    invite = shlex.join(("fabric-fl", "invite", "NAME", "--profile", profiles[0]))
+    lines = [f"The network is up: {profiles[0]}. Next, for each further company:", f"  {invite}"]
+    if warning := fault_tolerance(len(running.consortium.ordering)):
+        lines.append(f"So far, {warning}. With three companies, it survives that.")
+    out.text("\n".join(lines), {"home": str(running.home), "engine": "fabric", "profiles": profiles, "next": [invite]})
+
+
+def offer_download(home: Path) -> None:
+    """Ask a user at a terminal whether to run `network install`, if Fabric's programs are missing."""
+    from fabric_fl.network.engine import missing_programs
+
+    is_missing = missing_programs(os.environ, Home.at(home))
+    if (
+        is_missing
+        and sys.stdin.isatty()
+        and click.confirm("Hyperledger Fabric is not installed. Download it?", err=True)
+    ):
+        with redirect_stdout(sys.stderr), install.make_context("install", ["--home", str(home)]) as context:
+            install.invoke(context)
 
 
 def _fabric_advice(place: Home) -> str:
@@ -251,13 +292,16 @@ def down(wipe: bool, home: Path, out: Output) -> None:
 @home_or_profile
 @with_output
 def status(home: Path, out: Output) -> None:
-    """Show processes, gateways and jobs that have ended too early; exit code 1 if a gateway does not endorse."""
+    """Show processes, gateways and jobs that have ended too early.
+
+    The exit code is 1 if a gateway does not endorse, or a process keeps crashing.
+    """
     now = networks.status(home)
     if out.is_json:
         out.value(_network_status_json(now))
     else:
         _print_status(now)
-    if any(now.endorses.values()):  # Each value is the reason why a gateway does not endorse, or "" if it does.
+    if now.crashes or any(now.endorses.values()):  # Each value is the reason why a gateway does not endorse, or "".
         sys.exit(1)
 
 
@@ -455,6 +499,10 @@ def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
         out.line("\n".join(lines), vars(received) | {"file": str(file), "fingerprint": fingerprint})
 
 
+network.add_command(backup)
+network.add_command(restore)
+
+
 def _choose_consortium(path: Path | None, organisations: int | None, last: Plan | None) -> Consortium:
     if organisations:
         return Consortium.default(organisations)
@@ -470,6 +518,7 @@ def _network_status_json(now: networks.NetworkStatus) -> dict[str, object]:
         "engine": now.plan.engine,
         "channel": now.plan.consortium.channel,
         "processes": [vars(process) for process in now.processes],
+        "crashes": [vars(finding) for finding in now.crashes],
         "jobs": [vars(finding) for finding in now.jobs],
         "organisations": [
             {
@@ -516,5 +565,5 @@ def _print_status(now: networks.NetworkStatus) -> None:
     ]
     for line in [*([*aligned(rows), ""] if not now.plan.guests else []), *aligned(rows_of_organisations)]:
         click.echo(line)
-    for finding in now.jobs:
+    for finding in (*now.crashes, *now.jobs):
         click.echo(f"\nproblem  {finding.problem}\n         {with_runnable(finding.remedy)}")

@@ -54,7 +54,7 @@ class MemberCalls(ContractCalls):
             request_id: The motion's ID, which all its voters must use.
             kind: "add" or "remove" to give or take away an organisation's vote in the consortium; "suspend" or
                 "reinstate" for its participation in tasks; "admit" or "dismiss" for its membership of the Fabric
-                channel; "cancel" to cancel a task.
+                channel; "orderers" to change its orderers; "cancel" to cancel a task.
             subject: The organisation's MSP ID, or the task's ID.
             attachment: Further details of the organisation to admit or dismiss, such as its join request. All voters
                 must give the same text.

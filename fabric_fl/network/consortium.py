@@ -10,6 +10,7 @@ from typing import Any, Self, TypeVar
 from hlf.osutil.ports import free_ports
 
 ORDERER_MSP_ID = "OrdererMSP"
+ORDERER_PORT = 7050
 INVITATION_DAYS = 14
 """How long an invitation is valid by default."""
 GUEST_QUOTA_GB = 50
@@ -144,7 +145,7 @@ class Consortium:
                 )
                 for number in range(1, organisations + 1)
             ),
-            orderers=(Address("localhost", 7050),),
+            orderers=(Address("localhost", ORDERER_PORT),),
         )
 
     @property

@@ -81,7 +81,8 @@ def _parse_consortium(document: Field) -> Consortium:
         consortium = dataclasses.replace(consortium, guests=_parse_guests(fields["guests"], consortium.organisations))
     if consortium.orderers and len(consortium.ordering) > len(consortium.orderers):
         raise fields["orderers"].error("orderers are listed here or by the organisations that run them, not both")
-    if len(consortium.ordering) not in (1, 3, 5):
+    # Members add and remove their orderers one at a time, so these can be any number.
+    if len(consortium.orderers) not in (0, 1, 3, 5) or not consortium.ordering:
         where = fields.get("orderers", document)
         raise where.error(f"Raft needs 1, 3 or 5 orderers, found {len(consortium.ordering)}")
     _check_endorsement(consortium, fields)

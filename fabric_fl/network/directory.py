@@ -40,6 +40,11 @@ class Home:
         return self.root / "network.json"
 
     @property
+    def consortium_file(self) -> Path:
+        """The usual path of consortium.yaml: in the folder `network` beside the network's directory."""
+        return self.root.parent / "network" / "consortium.yaml"
+
+    @property
     def programs(self) -> Path:
         """Path of the file that lists the folders of Fabric's programs at the last `up`, in FABRIC_BIN's format."""
         return self.root / "programs.txt"

@@ -9,6 +9,8 @@ FabricFLError
     ├── NetworkChangedError the requested settings differ from the existing network's
     ├── ExchangeError       a file from another organisation's machine does not match this network
     ├── InvitationError     an invitation or a request to join cannot be used
+    ├── OrdererError        the channel's orderers cannot be changed in this way
+    ├── BackupError         a backup cannot be made or restored
     ├── OthersAwaitedError  this machine is waiting for other members, such as for their certificates
     ├── UpgradeError        the installed contract cannot replace the one that runs
     ├── NoNetworkError      there is no such network, program or log
@@ -87,6 +89,20 @@ class InvitationError(NetworkError):
 
     code = "FL-NETWORK-INVITATION"
     remedy = "Ask the sender for the file again, and compare the six words by phone."
+
+
+class OrdererError(NetworkError):
+    """An orderer cannot be added to the channel, be removed from it, or rejoin it."""
+
+    code = "FL-NETWORK-ORDERER"
+    remedy = "`fabric-fl orderer list` shows the channel's orderers."
+
+
+class BackupError(NetworkError):
+    """A backup of a site's network cannot be made or restored."""
+
+    code = "FL-NETWORK-BACKUP"
+    remedy = "`fabric-fl docs operations` describes backups."
 
 
 class OthersAwaitedError(NetworkError):

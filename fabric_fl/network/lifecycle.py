@@ -7,11 +7,13 @@ import datetime
 import os
 import re
 import shutil
-from collections.abc import Callable, Collection, Mapping, Sequence
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from fabric_fl.network import orphans, readiness
+from fabric_fl.network import crashes, orphans, readiness
 from fabric_fl.network.consortium import CHAINCODE_NAME, HOST_AND_PORT, Address, Consortium, address_rule
 from fabric_fl.network.devnet import DEVNET
 from fabric_fl.network.directory import Home
@@ -27,7 +29,7 @@ from fabric_fl.network.supervision import STOP_SECONDS
 from hlf.clientfiles import extend_path
 from hlf.osutil.ports import claim, is_free
 
-_READY_SECONDS = 60.0
+_PAUSE_SECONDS = 0.2
 
 
 @dataclass(frozen=True)
@@ -54,6 +56,7 @@ class NetworkStatus:
     Attributes:
         endorses: For each organisation, the reason why its gateway does not endorse; "" if the gateway works.
         jobs: Training jobs that have ended too early, and tasks that cannot continue.
+        crashes: Processes that keep crashing.
     """
 
     home: Path
@@ -61,6 +64,7 @@ class NetworkStatus:
     processes: Sequence[ProcessStatus]
     endorses: dict[str, str]
     jobs: Sequence[Finding] = ()
+    crashes: Sequence[Finding] = ()
 
 
 def up(
@@ -71,7 +75,7 @@ def up(
     memory: bool = False,
     chaincodes: Sequence[ExternalChaincode] = (),
     tell: Callable[[str], None] = lambda _: None,
-    timeout_s: float = _READY_SECONDS,
+    timeout_s: float = readiness.READY_SECONDS,
     here: Sequence[str] = (),
     any_ports: bool = False,
     listen: Mapping[int, Address] | None = None,
@@ -102,7 +106,7 @@ def up(
         NetworkChangedError: `home` holds a different network.
         PortTakenError: Another process listens on a port that the network needs.
         OthersAwaitedError: The certificates of organisations on other machines have not been imported yet.
-        NotReadyError: The network did not endorse a test proposal within `timeout_s`.
+        NotReadyError: The network did not endorse a test proposal within `timeout_s`, or a process keeps crashing.
         UpgradeError: `upgrade` leads to an earlier release.
     """
     place = Home.at(home)
@@ -123,7 +127,7 @@ def up(
         listen=tuple(sorted((listen or {}).items(), key=lambda item: item[0])),
     )
     chosen.check(requested)
-    with place.locked():
+    with place.locked(), _with_known_remedy(place):
         plan = resolve_ports(place, requested)
         before = load(place).consortium if place.record.exists() else None
         kept = set(before.addresses().values()) if before is not None else set()
@@ -162,6 +166,7 @@ def up(
             readiness.init_consortium(place, plan)
         if plan.engine != DEVNET:
             _finish_on_fabric(place, plan, supervisor.startup_error, tell, upgrade=upgrade)
+        _wait_until_steady(place, supervisor)
         if plan.engine == DEVNET and (peer := find_program("peer", environ)):  # Devnet does not add `peer` to `env`.
             for organisation in plan.organisations:
                 extend_path(place.organisation(organisation.name), [str(peer.parent)])
@@ -173,6 +178,27 @@ def up(
         if ends := check_certificates(place.root, datetime.datetime.now(datetime.UTC)):
             tell(f"{len(ends)} certificates expire within a month: {place.command('network', 'renew')} renews them.")
     return RunningNetwork(place.root, plan)
+
+
+@contextmanager
+def _with_known_remedy(place: Home) -> Iterator[None]:
+    """Replace the general remedy of an error about a crash if its cause is known."""
+    try:
+        yield
+    except NotReadyError as error:
+        if remedy := crashes.known_remedy(place, error.message):
+            raise NotReadyError(error.message, remedy=remedy) from error
+        raise
+
+
+def _wait_until_steady(place: Home, supervisor: Runner) -> None:
+    """Wait until each process that has crashed repeatedly runs steadily; raise `NotReadyError` if one crashes again."""
+    first = {process.name: process.pid for process in supervisor.processes()}
+    while names := crashes.crashing(place, processes := supervisor.processes()):
+        if again := [each for each in processes if each.name in names and not (0 < each.pid == first.get(each.name))]:
+            finding = crashes.crash_findings(place, again)[0]
+            raise NotReadyError(finding.problem, remedy=finding.remedy)
+        time.sleep(_PAUSE_SECONDS)
 
 
 def _without_local_contract(plan: Plan, supervisor: Runner) -> list[str]:
@@ -254,7 +280,9 @@ def status(home: str | Path = ".network") -> NetworkStatus:
     if processes or plan.guests:
         from fabric_fl.network.doctor import jobs
 
-        return NetworkStatus(place.root, plan, processes, readiness.probe(place, plan), jobs.problems(place, plan))
+        crashing = crashes.crash_findings(place, processes)
+        endorses = readiness.probe(place, plan)
+        return NetworkStatus(place.root, plan, processes, endorses, jobs.problems(place, plan), crashing)
     why = "supervisord has ended, but its processes are still running" if orphans.find(place) else "the network is down"
     return NetworkStatus(place.root, plan, [], {organisation.name: why for organisation in plan.organisations})
 

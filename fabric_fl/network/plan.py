@@ -135,9 +135,9 @@ def _can_become(known: Plan, requested: Plan) -> bool:
     """Return whether an existing network with the settings `known` can be changed to the `requested` settings.
 
     The allowed changes are another Fabric version, additional peers, other stores, other listening addresses, and these
-    changes of membership. A network that spans several machines may change its hosts and ports, gain members, and lose
-    those that run on other machines. Devnet, the built-in stand-in for Fabric, may gain members if it keeps its ledger
-    on disk.
+    changes of membership. A network that spans several machines may change its hosts, its ports and its members'
+    orderers, gain members, and lose those that run on other machines. Devnet, the built-in stand-in for Fabric, may
+    gain members if it keeps its ledger on disk.
     """
     before = {organisation.name: organisation for organisation in known.consortium.organisations}
     now = {organisation.name: organisation for organisation in requested.consortium.organisations}
@@ -166,9 +166,8 @@ def _can_become(known: Plan, requested: Plan) -> bool:
 
 
 def _adopted(organisation: Organisation, wanted: Organisation, *, can_move: bool) -> Organisation:
-    """Return an organisation with the changes of `wanted` that it can adopt: its store, added peers, and a move."""
-    keeps_nodes = len(wanted.peers) >= len(organisation.peers) and len(wanted.orderers) == len(organisation.orderers)
-    if can_move and keeps_nodes:
+    """Return an organisation with the changes of `wanted` that it can adopt: store, added peers, orderers and moves."""
+    if can_move and len(wanted.peers) >= len(organisation.peers):
         return dataclasses.replace(wanted, msp_id=organisation.msp_id)
     peers = organisation.peers + wanted.peers[len(organisation.peers) :]
     return dataclasses.replace(organisation, peers=peers, blobs=wanted.blobs)

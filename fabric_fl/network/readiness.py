@@ -13,6 +13,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.plan import Plan
 
+READY_SECONDS = 60.0
 _PROBE_SECONDS = 5.0
 _PAUSE_SECONDS = 0.1
 _OTHER_MEMBERS = ("FL-CONFLICT", "FL-CONSORTIUM-OUTSIDE")
@@ -92,14 +93,15 @@ def committed_definition(home: Home, plan: Plan) -> tuple[int, dict[str, bool]]:
     return 0, {}
 
 
-def _not_upgraded(home: Home, plan: Plan) -> list[Organisation]:
-    """Return the organisations that have not approved the committed chaincode definition, and so cannot endorse.
+def _cannot_endorse(home: Home, plan: Plan) -> tuple[list[Organisation], list[str]]:
+    """Return the members that have not approved the committed chaincode definition, and the MSP IDs of former ones.
 
     For the first definition, those on other machines are not returned: they are still starting, and must be awaited.
     """
     sequence, approvals = committed_definition(home, plan) if plan.here else (0, {})
     late = [each for each in plan.consortium.organisations if approvals.get(each.msp_id) is False]
-    return [each for each in late if sequence > 1 or each in plan.organisations]
+    gone = [msp_id for msp_id in plan.consortium.msp_ids if approvals and msp_id not in approvals]
+    return [each for each in late if sequence > 1 or each in plan.organisations], gone
 
 
 def wait_until_ready(
@@ -113,7 +115,7 @@ def wait_until_ready(
 ) -> None:
     """Wait until the channel's members endorse a test proposal through each gateway on this machine.
 
-    Members that have not yet approved the upgraded chaincode are not asked to endorse.
+    Members that have left, or have not yet approved the upgraded chaincode, are not asked to endorse.
 
     Args:
         home: The network's directory.
@@ -133,8 +135,8 @@ def wait_until_ready(
     late: list[Organisation] = []
 
     def problem_of(organisation: Organisation) -> str:
-        late[:] = _not_upgraded(home, plan)  # Another machine may commit an upgrade meanwhile.
-        omitted = {*without, *(each.msp_id for each in late)}
+        late[:], gone = _cannot_endorse(home, plan)  # Another machine may commit an upgrade meanwhile.
+        omitted = {*without, *gone, *(each.msp_id for each in late)}
         is_anyone_left = not omitted.issuperset(plan.consortium.msp_ids)
         return endorse_with_all(home, plan.consortium, organisation, omitted) if is_anyone_left else ""
 
@@ -162,6 +164,12 @@ def wait_until_ready(
             f"{organisation.name} has yet to upgrade the contract. Its peers do not endorse until it has installed "
             "the channel's release of fabric-fl and run `fabric-fl network upgrade`."
         )
+
+
+def wait_for_own_peers(home: Home, plan: Plan, startup_error: Callable[[], str]) -> None:
+    """Wait as `wait_until_ready` does, but only for the members on this machine."""
+    others = [each.msp_id for each in plan.consortium.organisations if each not in plan.organisations]
+    wait_until_ready(home, plan, READY_SECONDS, startup_error, without=others)
 
 
 def init_consortium(home: Home, plan: Plan) -> None:

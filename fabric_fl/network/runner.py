@@ -28,6 +28,9 @@ class Runner(Protocol):
     def run(self, programs: Sequence[Program]) -> None:
         """Make exactly the listed processes run: start any that are stopped, and stop the network's other processes."""
 
+    def stop(self, name: str) -> None:
+        """Stop one of the network's programs until `restart` or `run`."""
+
     def restart(self, name: str) -> None:
         """Stop one of the network's programs, and start it again."""
 

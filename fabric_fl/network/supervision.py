@@ -15,6 +15,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from fabric_fl.network import orphans
+from fabric_fl.network.crashes import last_error
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NoNetworkError
 from fabric_fl.network.program import ProcessStatus, Program, program_environment
@@ -72,7 +73,7 @@ class Supervisor:
             if process.pid:
                 self._seen[process.name].add(process.pid)
             if process.state in ("BACKOFF", "FATAL") or len(self._seen[process.name]) >= _STARTS:
-                return f"{process.name} ended as soon as it was started: {self._last_log_line(process.name)}"
+                return f"{process.name} ended as soon as it was started: {last_error(self._home, process.name)}"
         return ""
 
     def prepare(self, programs: Sequence[Program], notify: Callable[[str], None]) -> None:
@@ -90,6 +91,12 @@ class Supervisor:
         self._reload()
         self._start_stopped_programs()
 
+    def stop(self, name: str) -> None:
+        """Stop one of the network's programs, if it runs."""
+        self._seen.pop(name, None)
+        with self._rpc() as rpc, suppress(xmlrpc.client.Fault):
+            rpc.stopProcess(name)
+
     def restart(self, name: str) -> None:
         """Stop one of the network's programs, and start it again.
 
@@ -100,10 +107,8 @@ class Supervisor:
         if name not in known:
             listed = f"known are {', '.join(known)}" if known else "the network is down"
             raise NoNetworkError(f"there is no program {name}: {listed}")
-        self._seen.pop(name, None)
+        self.stop(name)
         with self._rpc() as rpc:
-            with suppress(xmlrpc.client.Fault):  # it does not run
-                rpc.stopProcess(name)
             rpc.startProcess(name, False)
 
     def shutdown(self) -> None:
@@ -142,13 +147,6 @@ class Supervisor:
             )
         if not poll_until(self.is_running, 0.02, 0 if started.returncode else _START_SECONDS):
             raise NetworkError(f"supervisord did not start; {log} says why")
-
-    def _last_log_line(self, name: str) -> str:
-        try:
-            lines = (self._home.logs / f"{name}.log").read_text(errors="replace").strip().splitlines()
-        except OSError:
-            return "it printed nothing"
-        return lines[-1] if lines else "it printed nothing"
 
     def _reload(self) -> None:
         with self._rpc() as rpc:

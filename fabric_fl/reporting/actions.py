@@ -13,7 +13,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import called, organisations
 from fabric_fl.ledger.status import Action
 from fabric_fl.tasks.taskgroup import BENEFIT, has_rounded_counts, question_name
-from fl_chaincode.records import ADMIT, CANCEL, ON_THE_CHANNEL, Declaration
+from fl_chaincode.records import ADMIT, CANCEL, ON_THE_CHANNEL, ORDERERS, Declaration
 
 _AUTOMATIC_ACTIONS = {
     "tasks:Join": "join the task",
@@ -147,7 +147,8 @@ def _choice(function: str, task: str, about: Mapping[str, Any]) -> tuple[str, st
         return "agree that the task ends", command_line("task", "cancel", task), (cancel_button(task, "Agree"),)
     if function == "consortium:Vote":
         kind, subject, request = about["kind"], about["subject"], about["request_id"]
-        return f"vote to {kind} " + (subject if kind == CANCEL else called(subject)), *vote(kind, subject, request)
+        verb = "change the orderers of" if kind == ORDERERS else kind
+        return f"vote to {verb} " + (subject if kind == CANCEL else called(subject)), *vote(kind, subject, request)
     if function == "tokens:Issue":
         to, amount, request = about["to"], str(about["amount"]), about["request_id"]
         command = command_line("tokens", "issue", to, amount, "--request-id", request)
@@ -167,8 +168,10 @@ def vote(kind: str, subject: str, request: str) -> tuple[str, tuple[Button, ...]
     """Return the shell command and the web interface's buttons with which a member votes on a consortium's motion."""
     motion = {"kind": kind, "subject": subject, "request_id": request}
     refuse = Button("Refuse", "vote", {**motion, "against": "yes"})
-    # Admitting or dismissing also changes the channel's configuration, so these motions have separate commands.
+    # These motions also change the channel's configuration, so they have separate commands.
     if kind in ON_THE_CHANNEL:
+        if kind == ORDERERS:
+            return command_line("orderer", "agree", subject), (refuse,)
         if kind == ADMIT:
             asks = Button("Review the request", "admit", {}, f"/members/asks/{request}")
             return command_line("consortium", "agree", subject), (asks, refuse)

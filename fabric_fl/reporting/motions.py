@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fabric_fl.ledger.display_names import called
-from fl_chaincode.records import ADD, ADMIT, CANCEL, DISMISS, REINSTATE, REMOVE, SUSPEND
+from fl_chaincode.records import ADD, ADMIT, CANCEL, DISMISS, ORDERERS, REINSTATE, REMOVE, SUSPEND
 
 _QUESTIONS = {
     ADD: ("Shall ", " become a member, and vote with the others?"),
@@ -11,6 +11,7 @@ _QUESTIONS = {
     SUSPEND: ("Shall ", " be suspended, so that it cannot write to the ledger?"),
     ADMIT: ("Shall ", " join the network?"),
     DISMISS: ("Shall ", " leave the network permanently?"),
+    ORDERERS: ("Shall the channel take the orderers that ", " proposes?"),
     REINSTATE: ("Shall ", " take part again?"),
 }
 
@@ -38,14 +39,10 @@ def votes_needed(votes: int, majority: int) -> str:
 
 def orderers_first(who: str) -> tuple[str, tuple[str, ...]]:
     """Return why an organisation that runs orderers cannot leave the network yet, and the steps to take first."""
-    why = (
-        f"{who} runs orderers of this channel, which put all transactions into blocks. "
-        "Other members must take these over first"
-    )
+    why = f"{who} runs orderers, which put all transactions into blocks. Another member must take these over first"
     steps = (
-        "Agree with the others on who runs an orderer in its place: the channel needs one, three or five.",
-        "A majority of the organisations that run orderers first adds the new one, and then removes the old one. "
-        "Fabric's documentation shows how: Reconfiguring a Raft ordering service.",
+        "Another member, on its own machine, runs `fabric-fl orderer add`.",
+        "A majority agrees with `fabric-fl orderer agree MEMBER`.",
         "Then `fabric-fl consortium leave`. Until then, an organisation can suspend itself: it no longer takes part, "
         "and its orderer keeps running.",
     )

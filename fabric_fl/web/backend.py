@@ -165,7 +165,7 @@ class Members(Protocol):
         ...
 
     def runs_orderers(self) -> bool:
-        """Return whether this organisation runs orderers, which others must take over before it leaves."""
+        """Return whether this organisation runs orderers that another member must take over before it leaves."""
         ...
 
     def leave(self) -> None:

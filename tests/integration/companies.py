@@ -72,6 +72,17 @@ class Company:
     def shell(self, script: str, *, check: bool = True) -> subprocess.CompletedProcess[str]:
         return self.machine.run("bash", "-euc", script, check=check, **self.environment)
 
+    def begin(self, script: str) -> subprocess.Popen[str]:
+        """Start a script that the caller waits for, and that `end_jobs` ends otherwise."""
+        self.jobs.append(self.machine.start("bash", "-euc", script, **self.environment))
+        return self.jobs[-1]
+
+    def doctor(self) -> list[str]:
+        """Return the problems and warnings that `doctor` reports."""
+        said = self.shell("fabric-fl doctor", check=False)
+        assert "ok  " in said.stdout, said.stderr
+        return [line for line in said.stdout.splitlines() if line.startswith(("problem", "warning"))]
+
     @property
     def environment(self) -> dict[str, str]:
         programs = {str(path.parent) for name in FABRIC_PROGRAMS if (path := find_program(name, os.environ))}
@@ -151,13 +162,16 @@ class Companies(dict[str, Company]):
         waiting: list[tuple[str, subprocess.Popen[str]]] = []
         for block in blocks(heading, tuple(everybody), instead):
             script = "exec < <(yes)\n" + self.here(block.script)
-            running = [
-                (script, self[who].machine.start("bash", "-euc", script, **self[who].environment)) for who in block.who
-            ]
+            running = [(script, self[who].begin(script)) for who in block.who]
             if "fabric-fl join" in script:
-                (who,), waiting = block.who, running
+                (who,), waiting = block.who, waiting + running
                 made = [self[who].machine.folder / file for file, _ in block.sent]
                 wait_for(lambda made=made, process=running[0][1]: process.poll() or all(map(Path.exists, made)), 170)
+            elif (
+                "agree request" in script and "--no-wait" not in script and not block.sent
+            ):  # It waits for other votes.
+                (who,), waiting = block.who, waiting + running
+                wait_for(lambda who=who: any(not each["carried"] for each in self[who].query("consortium:Motions")), 60)
             else:
                 self._finish(heading, running)
             for who in block.who:
@@ -170,7 +184,7 @@ class Companies(dict[str, Company]):
     @staticmethod
     def _finish(heading: str, running: Sequence[tuple[str, subprocess.Popen[str]]]) -> None:
         for script, process in running:
-            printed, errors = process.communicate(timeout=170)
+            printed, errors = process.communicate(timeout=240)
             assert process.returncode == 0, f"{heading}: {script}\n{printed}\n{errors}"
 
     def train(self, task: str, members: Sequence[str], **changes: Any) -> set[str]:

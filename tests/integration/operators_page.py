@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 PAGE = Path(__file__).parents[2] / "docs" / "companies.md"
+_RELEASED = Path(__file__).with_name("released_steps.md")
 _BLOCK = re.compile(r"^```sh\n# (.*?)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _SENT = re.compile(r"^# send (\S+) to (.*)$", re.MULTILINE)
 
@@ -29,7 +30,7 @@ class Block:
 
 def blocks(heading: str, everybody: tuple[str, ...], instead: Mapping[str, str] | None = None) -> list[Block]:
     """Return the blocks under a heading that say by their first line who runs them, in order."""
-    text = PAGE.read_text()
+    text = PAGE.read_text() + _RELEASED.read_text()
     section = re.search(rf"^#+ {re.escape(heading)}$(.*?)(?=^#|\Z)", _without_comments(text), re.MULTILINE | re.DOTALL)
     assert section, heading
     start, end = section.span(1)
@@ -43,8 +44,8 @@ def blocks(heading: str, everybody: tuple[str, ...], instead: Mapping[str, str] 
 
 
 def example() -> str:
-    """Return the consortium.yaml that the page shows."""
-    (text,) = re.findall(r"^```yaml\n(schema: 1\n.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    """Return the consortium.yaml from which released versions founded a network."""
+    (text,) = re.findall(r"^```yaml\n(schema: 1\n.*?)^```$", _RELEASED.read_text(), re.MULTILINE | re.DOTALL)
     return str(text)
 
 

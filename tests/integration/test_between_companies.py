@@ -67,17 +67,14 @@ def companies(hosts: dict[str, Machine]) -> Iterator[Companies]:
             stack.callback(company.end_jobs)
         for name in FOUNDERS:
             made[name].agree(example())
-        made.carry_out("Founding the channel")
+        made.carry_out("Founding by exchange")
         for name in GUESTS:
-            made.carry_out("Guests", org5=name, **({"org1": "org3"} if name == "org4" else {}))
+            instead = {
+                "--host node.org4.example": "--guest",
+                **({"org1": "org3"} if name == "org4" else {"org4": name}),
+            }
+            made.carry_out("Adding an organisation", **instead)
         yield made
-
-
-def doctor(company: Company) -> list[str]:
-    """Return the problems and warnings that a company's `doctor` reports."""
-    said = company.shell("fabric-fl doctor", check=False)
-    assert "ok  " in said.stdout, said.stderr
-    return [line for line in said.stdout.splitlines() if line.startswith(("problem", "warning"))]
 
 
 def blobs_in(capture: Path, company: Company, *digests: str) -> list[str]:
@@ -120,7 +117,7 @@ def test_the_contract_listens_on_loopback_only(companies: Companies) -> None:
 
 
 def test_doctor_is_content_except_that_nat_hides_the_own_address(companies: Companies) -> None:
-    said = {name: doctor(companies[name]) for name in EVERYBODY}
+    said = {name: companies[name].doctor() for name in EVERYBODY}
 
     (warning,) = said.pop("org3")
     assert warning.startswith("warning  blob stores: your store works, but this machine cannot try its published")
@@ -199,7 +196,7 @@ def test_stores_move_during_a_task_and_nobody_else_edits_a_file(companies: Compa
     assert {tuple(model["included"]) for model in org1.query("models:List", "moving")[1:]} == {tuple(MSP_IDS)}
     assert org1.shell("cat network/consortium.yaml .network/org1/participant.json").stdout == before
     assert status_of(org1, "https://node.org2.example:7053/", None) == "ConnectionRefusedError"
-    assert doctor(companies["org5"]) == []
+    assert companies["org5"].doctor() == []
 
 
 def test_a_stranger_a_revoked_certificate_and_a_dismissed_member_are_refused(companies: Companies) -> None:
@@ -212,7 +209,7 @@ def test_a_stranger_a_revoked_certificate_and_a_dismissed_member_are_refused(com
 
     companies.carry_out("Revocation")
     wait_for(lambda: status_of(org2, url, "ward/msp") == "403", 60)
-    companies.carry_out("Removing an organisation")
+    companies.carry_out("Leaving")
     wait_for(lambda: status_of(org4, url, ".network/org4/msp") == "403", 60)
 
     assert status_of(org2, url, ".network/org2/msp") == "200"
@@ -256,7 +253,7 @@ def test_the_same_search_finds_the_blobs_of_an_http_store_and_doctor_warns(
     org1 = companies["org1"]
     refused = org1.shell("fabric-fl store move http://node.org1.example:8080 --profile .network/org1", check=False)
     assert "org5 could not upload to" in refused.stderr
-    companies.carry_out("Removing an organisation", Org4MSP="Org5MSP")
+    companies.carry_out("Leaving", Org4MSP="Org5MSP")
     org1.shell("fabric-fl store move http://node.org1.example:8080 --profile .network/org1")
     for name in FOUNDERS[1:]:  # They follow to an unencrypted store only if they name it.
         named = r"sed -i '/ca: node.org1.example/a\    blobs: http://node.org1.example:8080' network/consortium.yaml"
@@ -264,7 +261,7 @@ def test_the_same_search_finds_the_blobs_of_an_http_store_and_doctor_warns(
     companies["org2"].variables |= {"https_proxy": PROXY, "http_proxy": PROXY}
     with org1.serving(), hosts["proxy"].all_traffic_captured(tmp_path / "traffic"):
         assert len(companies.train("open", FOUNDERS, patience_s=120)) == 1
-        warnings = doctor(org1)
+        warnings = org1.doctor()
 
     own = [
         update["reveal"]["digest"]

@@ -50,7 +50,7 @@ def companies(tmp_path: Path, ports: dict[str, int]) -> Iterator[Companies]:
             if name != NEWCOMER:
                 made[name].agree(here(example(), ports))
         made.here = lambda script: here(script, ports).replace("--host node.org4.example", "")
-        made.carry_out("Founding the channel")
+        made.carry_out("Founding by exchange")
         yield made
 
 
@@ -84,7 +84,7 @@ def test_an_organisation_joins_trains_and_leaves_without_stopping_running_tasks(
     companies.create("left", EVERYBODY, **validating, **LONG)
     running = [companies[name].takes_part("left", SECONDS) for name in EVERYBODY]
     await_models(ledger, "left", 2)
-    companies.carry_out("Removing an organisation")
+    companies.carry_out("Leaving")
     await_models(ledger, "left", 2)
     ledger.cancel_task("left")
     assert len(finish(running[:-1], 170)) == 1

@@ -54,7 +54,7 @@ def companies(tmp_path: Path) -> Iterator[Companies]:
             company.agree(described)
             stack.callback(company.shell, "fabric-fl network down", check=False)
             stack.callback(company.end_jobs)
-        made.carry_out("Founding the channel")
+        made.carry_out("Founding by exchange")
         for company in made.values():
             stack.enter_context(company.serving())
         yield made

@@ -46,7 +46,7 @@ def companies(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Companies]:
 @pytest.fixture(scope="module")
 def founded(companies: Companies) -> Companies:
     """The channel is there, as the page says."""
-    companies.carry_out("Founding the channel")
+    companies.carry_out("Founding by exchange")
     return companies
 
 
@@ -151,7 +151,7 @@ def test_an_organisation_joins_and_leaves(founded: Companies) -> None:
     assert len(founded.train("together", (*FOUNDERS, NEWCOMER))) == 1
     assert founded["org4"].members() == ["Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP"]
 
-    founded.carry_out("Removing an organisation")
+    founded.carry_out("Leaving")
 
     assert [founded[name].problem for name in FOUNDERS] == ["", "", ""]
     assert founded["org1"].members() == ["Org1MSP", "Org2MSP", "Org3MSP"]

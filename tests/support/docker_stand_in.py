@@ -175,6 +175,10 @@ def down(_file, _arguments):
     keep({})
 
 
+def stop(_file, arguments):
+    end(containers()[arguments[-1]])
+
+
 def restart(_file, arguments):
     present, name = containers(), arguments[-1]
     end(present[name])
@@ -196,7 +200,7 @@ PLAIN = {
     "ps": ps,
     "inspect": inspect,
 }
-COMPOSE = {"up": up, "down": down, "restart": restart, "logs": logs}
+COMPOSE = {"up": up, "down": down, "stop": stop, "restart": restart, "logs": logs}
 
 if __name__ == "__main__":
     main(sys.argv[1:])

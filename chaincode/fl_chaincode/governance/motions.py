@@ -4,8 +4,8 @@ Each motion has a request_id, and is *carried*, once, by the vote that completes
 organisation is in the consortium, and can be retracted until the motion is carried. A vote against a motion only
 removes it from the voter's to-do list, and cannot block it.
 
-``add`` and ``remove`` change the consortium. ``admit`` and ``dismiss`` also concern Fabric's channel, which the
-contract cannot change: they collect the administrators' signatures for the channel's configuration update.
+``add`` and ``remove`` change the consortium. ``admit``, ``dismiss`` and ``orderers`` concern Fabric's channel, which
+the contract cannot change: they collect the administrators' signatures for the channel's configuration update.
 """
 
 from collections.abc import Mapping
@@ -40,12 +40,13 @@ _MAX_ATTACHMENT = 4096  # characters of an attachment, and of a signature with i
 class MotionOrder:
     """The argument of consortium:Vote: the motion that the caller votes for.
 
-    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss","subject"}``
+    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss|orderers","subject"}``
 
-    `subject` is an organisation, or for ``cancel`` a task. A vote to admit an organisation to the channel, or to
-    dismiss it, may have two more fields. ``"attachment"`` holds details such as the organisation's request to join, and
-    must be the same in all votes. ``"signature"`` is the voter's administrator's signature on the channel configuration
-    update. A guest has no peer, and gets no vote by its admission; ``"operator"`` names the member whose peer it uses.
+    `subject` is an organisation, or for ``cancel`` a task. A vote to admit an organisation to the channel, to dismiss
+    it, or to change its orderers may have two more fields. ``"attachment"`` holds details such as the organisation's
+    request to join, and must be the same in all votes. ``"signature"`` is the voter's administrator's signature on the
+    channel configuration update. A guest has no peer, and gets no vote by its admission; ``"operator"`` names the
+    member whose peer it uses.
     """
 
     request_id: str

@@ -93,6 +93,10 @@ class Compose:
         write_atomically(self._home.compose_file, render(self._home, list(programs)), mode=PRIVATE)
         self._run_docker_compose("up", "--detach", "--no-build", "--remove-orphans", seconds=_UP_SECONDS)
 
+    def stop(self, name: str) -> None:
+        """Stop the container of one of the network's programs."""
+        self._run_docker_compose("stop", "--timeout", str(STOP_SECONDS), name, seconds=_UP_SECONDS)
+
     def restart(self, name: str) -> None:
         """Restart the container of one of the network's programs.
 

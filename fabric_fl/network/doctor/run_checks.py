@@ -11,10 +11,10 @@ from pathlib import Path
 
 from fabric_fl._store_urls import GUEST_URL
 from fabric_fl.errors import FabricFLError
-from fabric_fl.network import readiness
+from fabric_fl.network import crashes, readiness
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
-from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
+from fabric_fl.network.doctor import certificates, disk, jobs, ledger, members, policy, programs, stores
 from fabric_fl.network.doctor.finding import Finding, Weakness
 from fabric_fl.network.engine import CLIENT_PROGRAMS, FABRIC_PROGRAMS
 from fabric_fl.network.fabric.contract_status import contract_status
@@ -71,6 +71,8 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
     )
     if plan.engine == "fabric":
         yield _run_check("orderers", lambda: ledger.check_raft_quorum(ledger.orderers(place, plan), place))
+    if plan.engine == "fabric" and plan.here and plan.organisations:
+        yield _run_check("members", lambda: members.check_members(place, plan))
     heights = ledger.heights(place, plan)
     yield _run_check("heights", lambda: ledger.check_heights(heights))
     approvals = ledger.approvals(place, plan)
@@ -126,10 +128,10 @@ def _check_disks(place: Home, plan: Plan) -> list[Finding]:
 def _check_stores(place: Home, plan: Plan) -> list[Finding]:
     """Return a finding for each member's blob store that is unknown here, does not respond, or is open to strangers."""
     participants = _local_participant_files(place, plan)
-    members = [member.msp_id for member in plan.consortium.members]
+    msp_ids = [member.msp_id for member in plan.consortium.members]
     findings = [
-        *stores.check_store_list(participants, members, place),
-        *stores.check_stores_respond(participants, members, place),
+        *stores.check_store_list(participants, msp_ids, place),
+        *stores.check_stores_respond(participants, msp_ids, place),
     ]
     served = {store.url: store for store in served_stores(plan, place)}
     behind_nat = {url: store.local_url for url, store in served.items() if store.local_url != url}
@@ -173,15 +175,17 @@ def check_ports(place: Home, plan: Plan) -> list[Finding]:
 
 
 def check_processes(place: Home, supervisor: Runner) -> list[Finding]:
-    """Find programs that do not run although the network is up."""
-    return [
+    """Find programs that keep crashing, or do not run although the network is up."""
+    processes = supervisor.processes()
+    crashing = crashes.crashing(place, processes)
+    return crashes.crash_findings(place, processes) + [
         Finding(
             f"{process.name} does not run: {process.state}, {process.detail}",
             f"{place.command('network', 'logs', process.name)} shows why; "
             f"{place.command('network', 'restart', process.name)} tries again.",
         )
-        for process in supervisor.processes()
-        if process.state not in ("RUNNING", "STARTING")
+        for process in processes
+        if process.state not in ("RUNNING", "STARTING") and process.name not in crashing
     ]
 
 

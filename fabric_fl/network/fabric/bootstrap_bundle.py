@@ -232,8 +232,12 @@ def _check_issued(certificate: x509.Certificate, root: x509.Certificate, descrip
         raise ExchangeError(f"the TLS certificate of {description} is not issued by its organisation") from error
 
 
-def store_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
+def store_genesis(
+    block: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools, *, is_invited: bool = False
+) -> None:
     """Store the channel's genesis block, if it agrees with consortium.yaml and the organisations' certificates.
+
+    If it comes from an invitation (`is_invited`), for which the six words vouch, all founders may have left.
 
     Raises:
         ExchangeError: The block disagrees with consortium.yaml or with the certificates.
@@ -256,7 +260,7 @@ def store_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, 
     if not plan.organisations or any(organisation.msp_id in members for organisation in plan.organisations):
         _check_agreed(founded, plan, topology, layout, tools)
     else:
-        _check_founders(block, plan, topology, layout)
+        _check_founders(block, plan, topology, layout, is_invited=is_invited)
     write_atomically(layout.genesis, block)
 
 
@@ -275,7 +279,7 @@ def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, 
     rendered.unlink()
 
 
-def _check_founders(block: bytes, plan: Plan, topology: Topology, layout: Layout) -> None:
+def _check_founders(block: bytes, plan: Plan, topology: Topology, layout: Layout, *, is_invited: bool) -> None:
     """Check, as a newcomer, that a genesis block has the expected channel name and founders' root certificates.
 
     Only the founders that are still members are compared.
@@ -288,7 +292,7 @@ def _check_founders(block: bytes, plan: Plan, topology: Topology, layout: Layout
     except InvalidChannelConfig as error:
         raise ExchangeError(f"the first block cannot be read: {error}", remedy=remedy) from error
     remaining = [authority for authority in topology.authorities if authority.msp_id in founded.msps.msps]
-    if not remaining or founded.channel_id != plan.consortium.channel:
+    if not (remaining or is_invited) or founded.channel_id != plan.consortium.channel:
         raise ExchangeError("the first block belongs to another channel than consortium.yaml describes", remedy=remedy)
     for authority in remaining:
         root = x509.load_pem_x509_certificate(layout.ca_certificate(authority.name).read_bytes())

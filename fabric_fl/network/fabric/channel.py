@@ -8,20 +8,32 @@ import re
 import tempfile
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from fabric_protos.common import common_pb2
 
+from fabric_fl.network.crashes import STEADY_SECONDS
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
+from fabric_fl.network.fabric.configupdate import config_of
+from fabric_fl.network.fabric.consenters import consenters_of, local_consenter
 from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.proxy import proxy_environment
 from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
-from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
+from fabric_fl.network.fabric.topology import ORDERER_ORGANISATION, Orderer, Peer, Topology
+from fabric_fl.network.plan import load
+from fabric_fl.network.runner import Runner
+from hlf.gateway.errors import GatewayError
+from hlf.gateway.peer import query_own_peers
+from hlf.gateway.pinned_roots import newest_config_block
+from hlf.profile import ConnectionProfile
 
 _STALLED_SECONDS = 90.0  # longer than a peer waits for a block's private data if that data is lost
 _SECONDS_PER_BLOCK = 1.0  # generous: a peer on a busy machine fetched 15 blocks a second
 _NOT_A_MEMBER_YET = "access denied"
+_RECONNECT_SECONDS = 150  # A leader tries an orderer that was down for long only every two minutes.
 _UPDATE_SECONDS = 60.0
 _REPORT_SECONDS = 10.0
 _PAUSE_SECONDS = 0.2
@@ -48,8 +60,10 @@ class ChannelJoiner:
         self._deadline = deadline
         self._startup_error = startup_error
 
-    def orderer(self, orderer: Orderer) -> None:
-        """Join an orderer to the channel, unless it has joined already.
+    def orderer(self, orderer: Orderer) -> bool:
+        """Join an orderer to the channel unless it has joined already, and return whether it is on the channel.
+
+        It stays out while it waits to rejoin, or while its organisation's peer does not show it as a consenter.
 
         Raises:
             NotReadyError: The orderer did not join before the deadline.
@@ -58,14 +72,63 @@ class ChannelJoiner:
         def join() -> str:
             status, answer = self._osnadmin(orderer, "list", "--channelID", self._channel)
             if status == 404:
-                status, answer = self._osnadmin(
-                    orderer, "join", "--channelID", self._channel, "--config-block", self._layout.genesis
-                )
+                if (block := self._first_block_of(orderer)) is None:
+                    return ""
+                with tempfile.NamedTemporaryFile(prefix="fabric-fl-", suffix=".block") as file:
+                    file.write(block)
+                    file.flush()
+                    status, answer = self._osnadmin(
+                        orderer, "join", "--channelID", self._channel, "--config-block", file.name
+                    )
             if status not in (200, 201):
                 raise ToolError(f"{orderer.name} does not join {self._channel}: status {status}", answer)
             return answer
 
-        retry_until(join, self._deadline, self._startup_error)
+        return bool(retry_until(join, self._deadline, self._startup_error))
+
+    def _first_block_of(self, orderer: Orderer) -> bytes | None:
+        """Return the configuration block with which an orderer joins; None if it may not join now.
+
+        The genesis block fits only while the channel has the orderers that it lists. A founder that was alone then
+        would otherwise elect itself, and start a second chain.
+        """
+        if self._layout.rejoin_mark(orderer.name).exists():
+            return None
+        key, block = local_consenter(orderer, self._layout).key, self._layout.genesis.read_bytes()
+        founders = [each.key for each in consenters_of(config_of(block))]
+        is_unchanged = len(founders) == len(load(self._home).consortium.ordering)
+        if orderer.organisation == ORDERER_ORGANISATION or (is_unchanged and key in founders):
+            return block
+        try:
+            query = partial(
+                query_own_peers, ConnectionProfile.load(self._home.organisation(orderer.organisation)), "qscc"
+            )
+            newest = newest_config_block(query, self._channel)
+        except GatewayError:  # The peer is starting too.
+            return None
+        block = newest.SerializeToString()
+        present = [each.key for each in consenters_of(config_of(block))]
+        return block if key in present and len(present) > 1 else None
+
+    def wait_for_leader(self, orderer: Orderer, runner: Runner, notify: Callable[[str], None]) -> None:
+        """Wait until an orderer that has just started follows a leader. One with outdated data crashes at that moment.
+
+        Raises:
+            NotReadyError: The orderer keeps crashing.
+        """
+        followed_as = 0
+        while True:
+            process = next(each for each in runner.processes() if each.name == orderer.name)
+            if dead := self._startup_error():
+                raise NotReadyError(dead)
+            has_leader = channel_metrics(orderer.operations, self._channel).get("consensus_etcdraft_active_nodes")
+            if has_leader and (followed_as == process.pid or process.uptime_s >= STEADY_SECONDS):
+                return
+            if process.uptime_s > _RECONNECT_SECONDS or process.state == "STOPPED":
+                notify(f"{orderer.name} follows no leader yet. {self._home.command('doctor')} shows whether it does.")
+                return
+            followed_as = process.pid if has_leader else 0
+            time.sleep(2 * _PAUSE_SECONDS)
 
     def peer(self, peer: Peer) -> None:
         """Join a peer to the channel, unless it has joined already.

@@ -11,7 +11,7 @@ import binascii
 import dataclasses
 import shutil
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +19,8 @@ from fabric_protos.common import common_pb2, configtx_pb2
 from google.protobuf.message import DecodeError
 
 from fabric_fl.network.consortium import Address, Guest, Organisation
-from fabric_fl.network.fabric import bootstrap_bundle, configupdate
+from fabric_fl.network.errors import NetworkError
+from fabric_fl.network.fabric import bootstrap_bundle, configupdate, consenters
 from fabric_fl.network.fabric.channel import admin_environment, submit_config_update
 from fabric_fl.network.fabric.genesis import make_genesis
 from fabric_fl.network.fabric.layout import Layout
@@ -85,12 +86,47 @@ class ChannelMembers:
         return self._compute_config_update(now, admit(newcomer.msp_id, described))
 
     def dismissal(self, now: ChannelConfig, msp_id: str) -> bytes:
-        """Return the serialised channel configuration update that removes a member.
+        """Return the next serialised channel configuration update that removes a member with its orderers.
+
+        Each update removes one orderer, and the last one also the member.
 
         Raises:
-            NetworkError: The organisation is not a member of the channel, or runs some of the channel's orderers.
+            NetworkError: The organisation is not a member of the channel, or no other member runs an orderer.
         """
-        return self._compute_config_update(now, configupdate.dismiss(msp_id))
+        if msp_id not in now.orderer_organizations:
+            return self._compute_config_update(now, configupdate.dismiss(msp_id))
+        if self.is_needed_for_ordering(now, msp_id):
+            raise configupdate.orderer_owner_error(msp_id)
+        root = self._root(msp_id)
+        remove_orderer = consenters.next_step(now.config, msp_id, root, ())
+
+        def change(config: configtx_pb2.Config) -> None:
+            if remove_orderer is not None:
+                remove_orderer(config)
+            if not consenters.consenters_of(config, root):
+                config.channel_group.groups[configupdate.ORDERING].groups.pop(msp_id, None)
+                configupdate.dismiss(msp_id)(config)
+
+        return self._compute_config_update(now, change)
+
+    def is_needed_for_ordering(self, now: ChannelConfig, msp_id: str) -> bool:
+        """Return whether a member runs all of the channel's orderers, or any in a network on one machine."""
+        if msp_id not in now.orderer_organizations:
+            return False
+        own = consenters.consenters_of(now.config, self._root(msp_id))
+        return not self._network.plan.here or own == consenters.consenters_of(now.config)
+
+    def orderer_change(self, now: ChannelConfig, msp_id: str, wanted: Sequence[consenters.Consenter]) -> bytes:
+        """Return the next serialised channel configuration update that gives a member the `wanted` orderers."""
+        change = consenters.next_step(now.config, msp_id, self._root(msp_id), wanted) or (lambda _: None)
+        return configupdate.difference(self._channel, now.config, configupdate.with_change(now.config, change))
+
+    def _root(self, msp_id: str) -> bytes:
+        """Return the root certificate that this machine stored when a member joined."""
+        for authority in self._network.topology.authorities:
+            if authority.msp_id == msp_id:
+                return self._network.layout.ca_certificate(authority.name).read_bytes()
+        raise NetworkError(f"{msp_id} is not in your consortium.yaml yet", remedy="Run `fabric-fl consortium follow`.")
 
     def _compute_config_update(self, now: ChannelConfig, change: configupdate.Change) -> bytes:
         change = configupdate.keeping_guests_out(change, self._network.plan.consortium.endorsement)

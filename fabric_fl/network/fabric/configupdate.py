@@ -9,7 +9,7 @@ References:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, MutableSequence
 from contextlib import contextmanager
 
 from fabric_protos.common import common_pb2, configtx_pb2, policies_pb2
@@ -27,7 +27,7 @@ from hlf import policydsl
 from hlf.channel.configdelta import compute_update
 
 Change = Callable[[configtx_pb2.Config], None]
-_MEMBERS, _ORDERING = "Application", "Orderer"
+MEMBERS, ORDERING = "Application", "Orderer"
 _ENDORSEMENT = "Endorsement"
 
 
@@ -81,13 +81,12 @@ def admit(msp_id: str, described: configtx_pb2.Config) -> Change:
     """
 
     def change(config: configtx_pb2.Config) -> None:
-        described_members = described.channel_group.groups[_MEMBERS].groups
-        members = config.channel_group.groups[_MEMBERS].groups
-        if msp_id in described.channel_group.groups[_ORDERING].groups:
+        described_members = described.channel_group.groups[MEMBERS].groups
+        members = config.channel_group.groups[MEMBERS].groups
+        if msp_id in described.channel_group.groups[ORDERING].groups:
             raise NetworkError(
                 f"{msp_id} has orderers, but a channel can only add one orderer at a time",
-                remedy="Admit it without orderers. Then follow Reconfiguring a Raft ordering service in Fabric's "
-                "documentation.",
+                remedy="Admit it without orderers. It then runs `fabric-fl orderer add`.",
             )
         members[msp_id].CopyFrom(described_members[msp_id])
 
@@ -102,17 +101,17 @@ def admit_guest(msp_id: str, described: configtx_pb2.Config) -> Change:
 
     def change(config: configtx_pb2.Config) -> None:
         admit(msp_id, described)(config)
-        group = config.channel_group.groups[_MEMBERS].groups[msp_id]
+        group = config.channel_group.groups[MEMBERS].groups[msp_id]
         del group.values["AnchorPeers"], group.policies[_ENDORSEMENT]
         for element in (group, *group.policies.values()):
-            element.mod_policy = f"/Channel/{_MEMBERS}/Admins"
+            element.mod_policy = f"/Channel/{MEMBERS}/Admins"
 
     return change
 
 
 def guests_of(config: configtx_pb2.Config) -> list[str]:
     """Return the members of a channel that have no policy for endorsements."""
-    members = config.channel_group.groups[_MEMBERS].groups
+    members = config.channel_group.groups[MEMBERS].groups
     return sorted(msp_id for msp_id in members if _ENDORSEMENT not in members[msp_id].policies)
 
 
@@ -130,7 +129,7 @@ def keeping_guests_out(change: Change, endorsement: str) -> Change:
     rules |= {_ENDORSEMENT: (endorsement, _ENDORSEMENT)} if endorsement in ("majority", "all", "any") else {}
 
     def both(config: configtx_pb2.Config) -> None:
-        policies = config.channel_group.groups[_MEMBERS].policies
+        policies = config.channel_group.groups[MEMBERS].policies
         # Before the change, find the policies to regenerate: those that this code has generated, and implicit ones.
         ours = {name: rule for name, rule in rules.items() if policies[name].policy == _majority_policy(config, *rule)}
         for name in (name for name in policies if policies[name].policy.type == policies_pb2.Policy.IMPLICIT_META):
@@ -151,19 +150,14 @@ def _majority_policy(config: configtx_pb2.Config, rule: str, sub_policy: str) ->
         meta = policies_pb2.ImplicitMetaPolicy(sub_policy=sub_policy, rule=rule.upper())
         return policies_pb2.Policy(type=policies_pb2.Policy.IMPLICIT_META, value=meta.SerializeToString())
     role = "peer" if sub_policy == _ENDORSEMENT else "admin"
-    named = [f"'{each}.{role}'" for each in sorted(config.channel_group.groups[_MEMBERS].groups) if each not in guests]
+    named = [f"'{each}.{role}'" for each in sorted(config.channel_group.groups[MEMBERS].groups) if each not in guests]
     needed = {"majority": len(named) // 2 + 1, "all": len(named), "any": 1}[rule]
     signatures = policydsl.parse(f"OutOf({needed}, {', '.join(named)})")
     return policies_pb2.Policy(type=policies_pb2.Policy.SIGNATURE, value=signatures.SerializeToString())
 
 
-def runs_orderers(config: configtx_pb2.Config, msp_id: str) -> bool:
-    """Return whether an organisation runs orderers of the channel."""
-    return msp_id in config.channel_group.groups[_ORDERING].groups
-
-
 def orderer_owner_error(msp_id: str) -> NetworkError:
-    """Return the error which says that an organisation that runs orderers cannot leave, and what it must do first."""
+    """Return the error which says that an organisation cannot leave with its orderers, and what it must do first."""
     why, steps = orderers_first(msp_id)
     return NetworkError(why, remedy=" ".join(f"{number}. {step}" for number, step in enumerate(steps, 1)))
 
@@ -175,11 +169,14 @@ def dismiss(msp_id: str) -> Change:
     """
 
     def change(config: configtx_pb2.Config) -> None:
-        members = config.channel_group.groups[_MEMBERS].groups
+        members = config.channel_group.groups[MEMBERS].groups
         if msp_id not in members:
             raise NetworkError(f"{msp_id} is not a member of the channel")
-        if runs_orderers(config, msp_id):
-            raise orderer_owner_error(msp_id)
+        if msp_id in config.channel_group.groups[ORDERING].groups:
+            raise NetworkError(
+                f"{msp_id} runs orderers of this channel",
+                remedy=f"`fabric-fl consortium dismiss {msp_id}` removes them too.",
+            )
         del members[msp_id]
 
     return change
@@ -189,7 +186,7 @@ def renew_orderer(host: str, port: int, certificate: bytes) -> Change:
     """Return a function that replaces a Raft consenter's TLS certificate (PEM) in a channel configuration."""
 
     def change(config: configtx_pb2.Config) -> None:
-        with _consenters(config) as consenters:
+        with raft_consenters(config) as consenters:
             renewed = [consenter for consenter in consenters if (consenter.host, consenter.port) == (host, port)]
             if not renewed:
                 raise NetworkError(f"no orderer of the channel listens on {host}:{port}")
@@ -203,12 +200,12 @@ def move_orderer(msp_id: str, former: Collection[Address], address: Address, cer
     """Return a function that gives the orderer at one of the `former` addresses a new one, and a certificate."""
 
     def change(config: configtx_pb2.Config) -> None:
-        with _consenters(config) as consenters:
+        with raft_consenters(config) as consenters:
             for consenter in consenters:
                 if Address(consenter.host, consenter.port) in former:
                     consenter.host, consenter.port = address.host, address.port
                     consenter.client_tls_cert = consenter.server_tls_cert = certificate
-        value = config.channel_group.groups[_ORDERING].groups[msp_id].values["Endpoints"]
+        value = config.channel_group.groups[ORDERING].groups[msp_id].values["Endpoints"]
         listed = map(Address.parse, channel_pb2.OrdererAddresses.FromString(value.value).addresses)
         now = [str(address if each in former else each) for each in listed]
         value.value = channel_pb2.OrdererAddresses(addresses=now).SerializeToString()
@@ -220,7 +217,7 @@ def move_anchor(msp_id: str, former: Collection[Address], address: Address) -> C
     """Return a function that gives an organisation's anchor peer at one of the `former` addresses a new one."""
 
     def change(config: configtx_pb2.Config) -> None:
-        value = config.channel_group.groups[_MEMBERS].groups[msp_id].values["AnchorPeers"]
+        value = config.channel_group.groups[MEMBERS].groups[msp_id].values["AnchorPeers"]
         anchors = peer_pb2.AnchorPeers.FromString(value.value)
         for anchor in anchors.anchor_peers:
             if Address(anchor.host, anchor.port) in former:
@@ -231,9 +228,9 @@ def move_anchor(msp_id: str, former: Collection[Address], address: Address) -> C
 
 
 @contextmanager
-def _consenters(config: configtx_pb2.Config) -> Iterator[Sequence[configuration_pb2.Consenter]]:
+def raft_consenters(config: configtx_pb2.Config) -> Iterator[MutableSequence[configuration_pb2.Consenter]]:
     """Yield the Raft consenters for editing, and write them back into the configuration afterwards."""
-    value = config.channel_group.groups[_ORDERING].values["ConsensusType"]
+    value = config.channel_group.groups[ORDERING].values["ConsensusType"]
     consensus = orderer_pb2.ConsensusType.FromString(value.value)
     metadata = configuration_pb2.ConfigMetadata.FromString(consensus.metadata)
     yield metadata.consenters
@@ -248,7 +245,7 @@ def _groups_of(config: configtx_pb2.Config, msp_id: str) -> Iterator[configtx_pb
         NetworkError: Neither section lists the organisation.
     """
     listed = False
-    for kind in (_MEMBERS, _ORDERING):
+    for kind in (MEMBERS, ORDERING):
         groups = config.channel_group.groups[kind].groups
         if msp_id in groups:
             listed = True

@@ -42,6 +42,8 @@ from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner, runner_of
 from fabric_fl.network.store.served import decide_stores, served_stores
 from hlf.ca import CAClient, CAUnavailable
+from hlf.gateway.peer import channel_config
+from hlf.profile import ConnectionProfile
 
 _SECONDS = 90.0
 _PAUSE_SECONDS = 0.1
@@ -215,10 +217,9 @@ class FabricEngine:
         deadline = time.monotonic() + _SECONDS
         admission = ChannelJoiner(self._tools, plan.consortium.channel, home, deadline, supervisor.startup_error)
         with ThreadPoolExecutor(len(own.orderers) + len(own.peers)) as pool:
-            joining = [pool.submit(admission.orderer, orderer) for orderer in own.orderers]
-            joining += [pool.submit(admission.peer, peer) for peer in own.peers]
-            for node in joining:
-                node.result()
+            joining = {orderer: pool.submit(admission.orderer, orderer) for orderer in own.orderers}
+            list(pool.map(admission.peer, own.peers))
+            joined = [orderer for orderer, has_joined in joining.items() if has_joined.result()]
             if own.peers:
                 height = admission.height(own.peers[0], topology)
 
@@ -228,6 +229,12 @@ class FabricEngine:
                 list(
                     pool.map(lambda peer: admission.catch_up(peer, height, notify, partial(reported, peer)), own.peers)
                 )
+        # An orderer that the channel has added later joins with a block from its organisation's peer.
+        joined += [orderer for orderer in own.orderers if orderer not in joined and admission.orderer(orderer)]
+        if plan.here and own.peers and len(topology.orderers) > 1:
+            listed = channel_config(ConnectionProfile.load(home.organisation(own.peers[0].organisation)))
+            for orderer in (each for each in joined if str(each.address) in listed.orderer_addresses):
+                admission.wait_for_leader(orderer, supervisor, notify)
 
 
 def local_topology(plan: Plan, topology: Topology) -> Topology:

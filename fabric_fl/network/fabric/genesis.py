@@ -123,19 +123,20 @@ def _orderer_section(consortium: Consortium, topology: Topology, layout: Layout)
 def _orderer_organisation_entry(member: Authority, topology: Topology, layout: Layout) -> dict[str, Any]:
     """Return the configtx.yaml entry of an organisation that runs orderers: MSP, endpoints and policies."""
     msp_id = member.msp_id
-    # if an organisation also has clients, only its orderers may sign blocks
-    writer = "member" if msp_id == ORDERER_MSP_ID else "orderer"
     return {
         "Name": msp_id,
         "ID": msp_id,
         "MSPDir": str(layout.msp(member.organisation)),
         "OrdererEndpoints": [str(orderer.address) for orderer in topology.orderers_of(member.organisation)],
-        "Policies": {
-            "Readers": _signature_policy(f"OR('{msp_id}.member')"),
-            "Writers": _signature_policy(f"OR('{msp_id}.{writer}')"),
-            "Admins": _signature_policy(f"OR('{msp_id}.admin')"),
-        },
+        "Policies": {name: _signature_policy(rule) for name, rule in orderer_policies(msp_id).items()},
     }
+
+
+def orderer_policies(msp_id: str) -> dict[str, str]:
+    """Return the policies of an organisation that runs orderers, by name, in Fabric's syntax."""
+    # If an organisation also has clients, only its orderers may sign blocks.
+    roles = {"Readers": "member", "Writers": "member" if msp_id == ORDERER_MSP_ID else "orderer", "Admins": "admin"}
+    return {name: f"OR('{msp_id}.{role}')" for name, role in roles.items()}
 
 
 def _application_organisation_entries(consortium: Consortium, layout: Layout) -> list[dict[str, Any]]:

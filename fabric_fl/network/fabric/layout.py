@@ -35,6 +35,11 @@ class Layout:
         return self.root / "placements.json"
 
     @property
+    def known_orderers(self) -> Path:
+        """Path of the list of all addresses that the channel's orderers have ever had, as far as this site knows."""
+        return self.root / "orderers.json"
+
+    @property
     def proxy(self) -> Path:
         """Path of the file with the proxy settings of the nodes and of Fabric's tools."""
         return self.root / "proxy.json"
@@ -66,6 +71,14 @@ class Layout:
     def node(self, name: str) -> Path:
         """Return the directory of a CA, peer or orderer: its configuration, identity and data."""
         return self.root / name
+
+    def chain(self, orderer: str, channel: str) -> Path:
+        """Return the folder with an orderer's blocks, which exists once it has joined the channel."""
+        return self.node(orderer) / "data" / "chains" / channel
+
+    def rejoin_mark(self, orderer: str) -> Path:
+        """Return the path of the file that keeps an orderer without data out of the channel until it may rejoin."""
+        return self.node(orderer) / "rejoin"
 
     def ca_certificate(self, authority: str) -> Path:
         """Return the path of a CA's root certificate, which the CA creates at its first start."""

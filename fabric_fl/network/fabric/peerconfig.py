@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from typing import Any
 
 import yaml
@@ -57,11 +58,16 @@ def render(peer: Peer, topology: Topology, directory: str, builder: str, version
 
 
 def address_overrides(topology: Topology, directory: str) -> list[dict[str, str]]:
-    """Return where a peer finds the orderers that are not at an address which the channel's blocks give for them."""
+    """Return where a peer finds the orderers that are not at an address which the channel's blocks give for them.
+
+    A new peer reads the chain from its first block, and asks the orderers of that time. Present ones answer for those
+    that have left.
+    """
+    successors = zip(topology.retired, itertools.cycle(topology.orderers))
+    earlier = [*((known, each) for each in topology.orderers for known in (each.address, *each.former)), *successors]
     return [
         {"from": str(known), "to": str(orderer.local), "caCertsFile": f"{directory}/{root_file(orderer)}"}
-        for orderer in topology.orderers
-        for known in (orderer.address, *orderer.former)
+        for known, orderer in earlier
         if known != orderer.local and not any(known == other.address for other in topology.orderers if other != orderer)
     ]
 

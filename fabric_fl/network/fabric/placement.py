@@ -15,7 +15,7 @@ from fabric_protos.common import configuration_pb2
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.configupdate import config_of
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.topology import EVERY_INTERFACE, Placement, Topology, assign_ports
+from fabric_fl.network.fabric.topology import EVERY_INTERFACE, Placement, Topology, assign_ports, known_orderers
 from fabric_fl.network.plan import Plan
 from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import write_atomically
@@ -25,6 +25,7 @@ from hlf.osutil.tunnel import is_this_machine
 def write_placements(plan: Plan, layout: Layout) -> None:
     """Save each placement that is not the usual one, with the node's former addresses, for `load_topology`."""
     topology = Topology.of(plan.consortium, assign_ports(layout, plan.consortium))
+    known_orderers(layout, *plan.consortium.ordering)
     fields = {address: field for field, address in plan.consortium.addresses().items()}
     founded = dict(_founding_addresses(topology, layout))
     placements = {}

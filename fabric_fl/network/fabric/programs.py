@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import shutil
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from fabric_fl.network.consortium import Consortium
@@ -45,7 +46,7 @@ def write_configurations(own: Topology, topology: Topology, layout: Layout, vers
         (directory / "core.yaml").write_text(text)
         for orderer in topology.orderers:
             root = layout.ca_certificate(topology.authority(orderer.organisation).name)
-            if orderer.placement is not None and root.exists():
+            if (orderer.placement is not None or topology.retired) and root.exists():
                 shutil.copyfile(root, directory / peerconfig.root_file(orderer))
     for orderer in own.orderers:
         directory = layout.node(orderer.name)
@@ -78,7 +79,7 @@ def nodes(
 ) -> list[Program]:
     """Return the process definitions (command and environment) that start the orderers and peers in `own`."""
     layout, proxy = Layout.relative(), proxy_environment(files)
-    overrides = peerconfig.address_overrides(topology, "")
+    overrides = peerconfig.address_overrides(replace(topology, retired=()), "")  # A running peer is past those blocks.
 
     def placed(node: Node) -> object:
         """Return a node's unusual addresses, and whether its TLS certificate covers them; None if it has none."""

@@ -7,6 +7,7 @@ import os
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 
+from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology
 from hlf.mspdir import write_private
@@ -66,6 +67,14 @@ def _is_direct(address: str, routes: Mapping[str, Route], before: Mapping[str, s
     if others:
         return all(others) and not before.get(address)
     return not before.get(address) and routes[address].proxy is None
+
+
+def can_reach(address: Address, layout: Layout) -> bool:
+    """Return whether a server accepts a connection from this machine, directly or through the remembered proxy."""
+    if is_directly_reachable(str(address)):
+        return True
+    route = route_to(str(address), _read(layout).get("shell", {}))
+    return route.proxy is not None and route.is_certain
 
 
 def proxy_environment(layout: Layout) -> dict[str, str]:

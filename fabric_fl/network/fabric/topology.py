@@ -105,11 +105,15 @@ class Orderer(Node):
 
 @dataclass(frozen=True)
 class Topology:
-    """The CAs, peers and orderers of a Fabric network, with their names and addresses."""
+    """The CAs, peers and orderers of a Fabric network, with their names and addresses.
+
+    `retired` has the addresses of orderers that have left, which the channel's older blocks still name.
+    """
 
     authorities: tuple[Authority, ...]
     peers: tuple[Peer, ...]
     orderers: tuple[Orderer, ...]
+    retired: tuple[Address, ...] = ()
 
     @classmethod
     def of(cls, consortium: Consortium, ports: Mapping[str, int]) -> Self:
@@ -231,7 +235,20 @@ def load_topology(consortium: Consortium, layout: Layout) -> Topology:
             for node in nodes
         )
 
-    return Topology(placed(usual.authorities), placed(usual.peers), placed(usual.orderers))
+    orderers = placed(usual.orderers)
+    present = {address for orderer in orderers for address in (orderer.address, *orderer.former)}
+    retired = tuple(address for address in known_orderers(layout) if address not in present)
+    return Topology(placed(usual.authorities), placed(usual.peers), orderers, retired)
+
+
+def known_orderers(layout: Layout, *further: Address) -> list[Address]:
+    """Return all addresses that the channel's orderers are known to have had, after recording `further` ones."""
+    path = layout.known_orderers
+    known = list(map(Address.parse, json.loads(path.read_text()))) if path.exists() else []
+    if new := [address for address in dict.fromkeys(further) if address not in known]:
+        make_private(layout.root)
+        write_atomically(path, json.dumps(list(map(str, known + new)), indent=2) + "\n")
+    return known + new
 
 
 def assign_ports(layout: Layout, consortium: Consortium, *further: str) -> dict[str, int]:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import yaml
 
-from fabric_fl.network.consortium import GUEST_QUOTA_GB, Batch, Consortium, Guest, Organisation
+from fabric_fl.network.consortium import GUEST_QUOTA_GB, Address, Batch, Consortium, Guest, Organisation
 from fabric_fl.network.consortiumfile import SCHEMA, read_consortium
 from fabric_fl.network.errors import ConsortiumError
 
@@ -55,13 +55,39 @@ def with_store(text: str, name: str, url: str) -> str:
     Raises:
         ConsortiumError: The text is not valid.
     """
-    before, lines = read_consortium(text), text.splitlines(keepends=True)
+    before = read_consortium(text)
     member = next(member for member in before.members if member.name == name)
-    if (position := _positions(text).get(member)) is not None:
-        indent, start, end = position
-        kept = [line.rstrip("\r\n") + "\n" for line in lines[start : end + 1] if not line.lstrip().startswith("blobs:")]
-        lines[start : end + 1] = [*kept, f"{' ' * indent}  blobs: {_scalar(url)}\n"]
-    return _text_or_regenerated("".join(lines), before.with_member(dataclasses.replace(member, blobs=url)))
+    wanted = before.with_member(dataclasses.replace(member, blobs=url))
+    return _text_or_regenerated(_with_field(text, "blobs", {member: _scalar(url)}), wanted)
+
+
+def with_orderers(text: str, orderers: Mapping[str, tuple[Address, ...]]) -> str:
+    """Return the text of a consortium.yaml in which the members with these names run these orderers.
+
+    Raises:
+        ConsortiumError: The text is not valid, or would not be, e.g. because an address is in use.
+    """
+    wanted = read_consortium(text)
+    changed = {each: orderers[each.name] for each in wanted.organisations if each.name in orderers}
+    for member, addresses in changed.items():
+        wanted = wanted.with_member(dataclasses.replace(member, orderers=addresses))
+    values = {member: _yaml_flow_list(addresses) if addresses else "" for member, addresses in changed.items()}
+    return _text_or_regenerated(_with_field(text, "orderers", values), wanted)
+
+
+def _with_field(text: str, key: str, values: Mapping[Any, str]) -> str:
+    """Return the text with one field set in the entries of some members; the value "" removes it."""
+    lines = text.splitlines(keepends=True)
+    for member, (indent, start, end) in sorted(_positions(text).items(), key=lambda item: -item[1][1]):
+        if member in values:
+            kept = [
+                line.rstrip("\r\n") + "\n" for line in lines[start : end + 1] if not line.lstrip().startswith(f"{key}:")
+            ]
+            lines[start : end + 1] = [
+                *kept,
+                *([f"{' ' * indent}  {key}: {values[member]}\n"] if values[member] else []),
+            ]
+    return "".join(lines)
 
 
 def render_consortium(consortium: Consortium) -> str:

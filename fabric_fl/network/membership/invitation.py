@@ -15,7 +15,7 @@ import hashlib
 import json
 import re
 import secrets
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Self
@@ -30,7 +30,9 @@ from hlf.osutil.http_client import is_loopback
 from hlf.protoutil import block_data_hash
 
 SCHEMA = 1
-_SCHEMA_WITH_GUESTS = 2  # Earlier releases then say that a newer one made the file, and not that it was changed.
+_SECOND_SCHEMA = 2
+"""For files with guests or orderers. Earlier releases then ask for an upgrade, and do not call the file changed."""
+_OPTIONAL = ("config", "store", "wants_orderer", "orderers")
 MAX_ATTACHMENT = 4096
 """Maximum length of a request on the ledger, in characters."""
 _WORDS, _BITS = 6, 11
@@ -63,6 +65,8 @@ class Invitation:
         config: The channel's newest configuration block, in base64, which a guest (a member without peers) keeps as its
             trust anchor; "" on devnet.
         store: URL of the inviting member's store if guests can upload into it; otherwise "".
+        wants_orderer: Whether the invited organisation is to run an orderer, unless it joins as a guest.
+        orderers: Addresses that the channel's orderers had earlier, which its older blocks name.
     """
 
     guest: str
@@ -82,6 +86,8 @@ class Invitation:
     signature: str = ""
     config: str = ""
     store: str = ""
+    wants_orderer: bool = False
+    orderers: Sequence[str] = ()
 
     def signed(self, signer: SigningIdentity) -> Self:
         """Return the invitation with a member's signature."""
@@ -97,11 +103,11 @@ class Invitation:
 
     def to_bytes(self) -> bytes:
         """Return the contents of the invitation file, as canonical JSON."""
-        schema = _SCHEMA_WITH_GUESTS if self.config else SCHEMA
+        schema = _SECOND_SCHEMA if self.config else SCHEMA
         record = {"schema": schema, "kind": _INVITATION, **vars(self), "ends": self.ends.isoformat()}
         # Earlier releases signed invitations without these fields.
         return _canonical_json(
-            {name: value for name, value in record.items() if value or name not in ("config", "store")}
+            {name: value for name, value in record.items() if value or name not in _OPTIONAL}
         ).encode()
 
     @classmethod
@@ -113,9 +119,8 @@ class Invitation:
         """
         record = _parse_invitation_or_request(content, _INVITATION)
         try:
-            invitation = cls(
-                **{**record, "parts": tuple(record["parts"]), "ends": datetime.date.fromisoformat(record["ends"])}
-            )
+            lists = {"parts": tuple(record["parts"]), "orderers": tuple(record.get("orderers", ()))}
+            invitation = cls(**{**record, **lists, "ends": datetime.date.fromisoformat(record["ends"])})
             identity = Identity(invitation.msp_id, invitation.certificate.encode())
             valid = identity.verify(invitation._signed_bytes(), base64.b64decode(invitation.signature, validate=True))
         except (TypeError, KeyError, ValueError, AttributeError, InvalidIdentity, binascii.Error) as error:
@@ -147,6 +152,7 @@ class Request:
         entry: Its entry for consortium.yaml.
         root: The root of its certificates, in PEM; "" on devnet, which makes them.
         pinned: For a guest, the result of `block_fingerprint` for the configuration block that it trusts; otherwise "".
+        orderer: The address of the orderer that it will add once it is a member, on its peer's host; None for none.
     """
 
     invitation: str
@@ -155,6 +161,7 @@ class Request:
     entry: Organisation | Guest
     root: str = ""
     pinned: str = ""
+    orderer: Address | None = None
 
     @property
     def text(self) -> str:
@@ -166,7 +173,8 @@ class Request:
         else:
             peers = [str(peer) for peer in self.entry.peers]
             entry |= {"peers": peers, "ca": str(self.entry.ca), "chaincode": str(self.entry.chaincode)}
-        schema = _SCHEMA_WITH_GUESTS if isinstance(self.entry, Guest) else SCHEMA
+            entry |= {"orderer_port": self.orderer.port} if self.orderer else {}
+        schema = _SECOND_SCHEMA if isinstance(self.entry, Guest) or self.orderer else SCHEMA
         return _canonical_json({"schema": schema, "kind": _REQUEST, **texts, "entry": entry})
 
     @property
@@ -193,8 +201,10 @@ class Request:
         try:
             entry = _parse_entry(record["entry"])
             names = ("invitation", "name", "contact", "root", *(["pinned"] if isinstance(entry, Guest) else []))
-            request = cls(entry=entry, **{name: _require_string(record[name]) for name in names})
-        except (TypeError, KeyError, ValueError, AttributeError) as error:
+            port = record["entry"].get("orderer_port")
+            orderer = Address(entry.peers[0].host, int(port)) if port and isinstance(entry, Organisation) else None
+            request = cls(entry=entry, orderer=orderer, **{name: _require_string(record[name]) for name in names})
+        except (TypeError, LookupError, OverflowError, ValueError, AttributeError) as error:
             raise InvitationError(_CHANGED) from error
         if not re.fullmatch("[0-9a-f]{64}", request.invitation):  # it becomes part of a path
             raise InvitationError(_CHANGED)
@@ -251,7 +261,7 @@ def _parse_invitation_or_request(content: bytes, kind: str) -> dict[str, Any]:
         raise InvitationError(_CHANGED) from error
     if is_kind != kind:
         raise InvitationError(f"this file is no {kind}; it is {is_kind!r:.40}", remedy=f"Name the file of the {kind}.")
-    if schema not in (SCHEMA, _SCHEMA_WITH_GUESTS):
+    if schema not in (SCHEMA, _SECOND_SCHEMA):
         raise InvitationError(
             f"a newer version of fabric-fl made this {kind}", remedy="Install the version that its sender has."
         )

@@ -15,16 +15,17 @@ import time
 import unicodedata
 import urllib.error
 import urllib.request
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from fabric_protos.common import common_pb2
 
 from fabric_fl._store_urls import guest_url
 from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.network import guest, lifecycle
-from fabric_fl.network.consortium import Address, Guest, Organisation
+from fabric_fl.network.consortium import ORDERER_PORT, Address, Guest, Organisation
 from fabric_fl.network.consortiumfile import read_consortium
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import InvitationError, NoNetworkError, NotReadyError, OthersAwaitedError
@@ -32,8 +33,10 @@ from fabric_fl.network.fabric import bootstrap_bundle, clients
 from fabric_fl.network.fabric.channel import admin_environment, orderer_arguments
 from fabric_fl.network.fabric.open_network import ExistingNetwork, open_network
 from fabric_fl.network.fabric.tools import ToolError
+from fabric_fl.network.fabric.topology import known_orderers
 from fabric_fl.network.membership.consortium_writer import with_member
 from fabric_fl.network.membership.invitation import Invitation, Request, block_fingerprint, may_be_sent_to
+from fabric_fl.network.membership.members import Members
 from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import Plan, load, resolve_ports, save
 from fabric_fl.network.store.served import chosen_url
@@ -46,9 +49,13 @@ from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.ports import free_ports
 from hlf.profile import ConnectionProfile
 
-_DEFAULT_PORTS = {"peers": 7051, "ca": 7054, "chaincode": 7052}
+if TYPE_CHECKING:
+    from fabric_fl.ledger import FLLedger
+
+_DEFAULT_PORTS = (7051, 7054, 7052, ORDERER_PORT)  # peer, CA, contract and orderer
 _MAX_NAME_LENGTH = 40
 _SEND_S = 20.0
+_PAUSE_S = 2.0
 _LOCAL = "localhost"
 _NO_MEMBER = "FORBIDDEN"
 """Status with which an orderer rejects a reader that is not a member."""
@@ -69,6 +76,39 @@ def _required_short_name(name: str) -> str:
 def msp_id_of(short: str) -> str:
     """Return the MSP id that goes with a short name: StLukasMSP for st-lukas."""
     return "".join(part.capitalize() for part in short.split("-")) + "MSP"
+
+
+def new_entry(name: str, host: str, *, with_orderer: bool) -> Organisation:
+    """Return a new member's entry for consortium.yaml, with the customary ports, or with free ones on localhost."""
+    short, ports = _required_short_name(name), free_ports(len(_DEFAULT_PORTS)) if host == _LOCAL else _DEFAULT_PORTS
+    peer, ca, chaincode, orderer = (Address(host, port) for port in ports)
+    return Organisation(short, msp_id_of(short), (peer,), ca, chaincode, (orderer,) if with_orderer else ())
+
+
+def write_consortium(file: Path, text: str) -> None:
+    """Write a new member's consortium.yaml.
+
+    Raises:
+        ConsortiumError: The text is not valid.
+        InvitationError: The file exists, and describes another network.
+    """
+    wanted = read_consortium(text)
+    if file.exists() and read_consortium(file.read_text()) != wanted:
+        raise InvitationError(
+            f"{shown(file)} describes another network", remedy="Run this command in a new folder, such as `mkdir site`."
+        )
+    file.parent.mkdir(parents=True, exist_ok=True)
+    write_atomically(file, text)
+
+
+@contextmanager
+def open_ledger(home: Home, member: str) -> Iterator[FLLedger]:
+    """Yield the ledger, connected as the local member with this short name."""
+    from fabric_fl.ledger import FLLedger
+
+    consortium = load(home).consortium
+    with connect(home.organisation(member)) as gateway:
+        yield FLLedger.on(gateway.network(consortium.channel), consortium.chaincode, patience=30)
 
 
 class Newcomer:
@@ -115,26 +155,14 @@ class Newcomer:
             EngineError: Fabric's programs are not found.
             InvitationError: The name is unusable, or the target folder holds another network.
         """
-        short = _required_short_name(name)
-        ports = (
-            dict(zip(_DEFAULT_PORTS, free_ports(len(_DEFAULT_PORTS)), strict=True))
-            if host == _LOCAL
-            else _DEFAULT_PORTS
-        )
-        places = {what: Address(host, port) for what, port in ports.items()}
-        entry = Organisation(
-            name=short,
-            msp_id=msp_id_of(short),
-            peers=(places["peers"],),
-            ca=places["ca"],
-            chaincode=places["chaincode"],
-            blobs=blobs,
-        )
+        entry = new_entry(name, host, with_orderer=self._invitation.wants_orderer)
+        orderer = next(iter(entry.orderers), None)  # It is added once the organisation is a member.
+        entry = dataclasses.replace(entry, orderers=(), blobs=blobs)
         if self._on_fabric and not blobs:
             entry = dataclasses.replace(entry, blobs=chosen_url(entry))
         text = with_member(self._invitation.consortium, entry)
         root = self._create_certificates(text, entry) if self._on_fabric else ""
-        return Request(self._invitation.digest, name, contact, entry, root)
+        return Request(self._invitation.digest, name, contact, entry, root, orderer=orderer)
 
     def prepare_as_guest(self, name: str, contact: str = "", blobs: str | None = None) -> Request:
         """Create a guest's keys and profile, and return its request to join. The inviting member becomes its operator.
@@ -171,7 +199,7 @@ class Newcomer:
         msp_id = msp_id_of(short)
         entry = Guest(short, msp_id, operator.name, blobs or guest_url(invitation.store, operator.msp_id, msp_id))
         text, block = with_member(invitation.consortium, entry), base64.b64decode(invitation.config)
-        self._write_consortium(text)
+        write_consortium(self._file, text)
         plan = Plan("fabric", read_consortium(text), here=(short,))
         with self._home.locked():
             resolve_ports(self._home, plan)  # rejects a directory that holds another network
@@ -184,18 +212,9 @@ class Newcomer:
             invitation.digest, name, contact, entry, root, block_fingerprint(common_pb2.Block.FromString(block))
         )
 
-    def _write_consortium(self, text: str) -> None:
-        if self._file.exists() and read_consortium(self._file.read_text()) != read_consortium(text):
-            raise InvitationError(
-                f"{shown(self._file)} describes another network",
-                remedy="Join in a separate folder: `mkdir joined; cd joined`, and name the invitation from there.",
-            )
-        self._file.parent.mkdir(parents=True, exist_ok=True)
-        write_atomically(self._file, text)
-
     def _create_certificates(self, text: str, entry: Organisation) -> str:
         """Start the joining organisation's CA, have it issue the certificates, and return its root certificate."""
-        self._write_consortium(text)
+        write_consortium(self._file, text)
         with suppress(OthersAwaitedError):  # expected: the members have not admitted it yet
             lifecycle.up(
                 read_consortium(text), home=self._home.root, engine="fabric", here=(entry.name,), tell=self._notify
@@ -285,13 +304,15 @@ class Newcomer:
             for part in self._invitation.parts:
                 bootstrap_bundle.store_certificates(part, topology, layout, is_current=False)
             genesis = base64.b64decode(self._invitation.genesis)
-            bootstrap_bundle.store_genesis(genesis, plan, topology, layout, network.tools)
+            known_orderers(layout, *map(Address.parse, self._invitation.orderers))
+            bootstrap_bundle.store_genesis(genesis, plan, topology, layout, network.tools, is_invited=True)
         clients.write_folders(plan.consortium, topology, network.home, [own])  # `peer` finds its configuration there
 
     def begin(self, request: Request) -> Path:
-        """Start the admitted organisation's nodes, register it on the ledger, and return its profile folder."""
-        from fabric_fl.ledger import FLLedger
+        """Start the admitted organisation's nodes, register it on the ledger, and return its profile folder.
 
+        If its request names an orderer, this also waits until the members have added that to the channel.
+        """
         if self._on_fabric:
             lifecycle.up(
                 load(self._home).consortium,
@@ -302,17 +323,20 @@ class Newcomer:
                 tell=self._notify,
             )
         profile = self.profile(request)
-        with connect(profile) as gateway:
-            consortium = load(self._home).consortium
-            ledger = FLLedger.on(gateway.network(consortium.channel), consortium.chaincode, patience=30)
+        with open_ledger(self._home, request.entry.name) as ledger:
             ledger.register(request.name, contact=request.contact or None, admission=request.motion)
+            if request.orderer is not None:
+                members = Members(profile, ledger, notify=self._notify)
+                members.follow()  # Others may have joined since the invitation.
+                members.orderers.add(request.orderer.port)
+                next(waits for waits in members.keep_following(self._notify, _PAUSE_S) if not waits)
         return profile
 
     def profile(self, request: Request) -> Path:
         """Return the path of the joining organisation's profile folder."""
         return self._home.organisation(request.entry.name)
 
-    def wait(self, request: Request, pause_s: float = 2.0) -> None:
+    def wait(self, request: Request, pause_s: float = _PAUSE_S) -> None:
         """Poll, without a time limit, until the joining organisation has been admitted to the channel."""
         last_message = ""
         while True:

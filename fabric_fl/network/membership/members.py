@@ -15,7 +15,6 @@ import dataclasses
 import datetime
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
@@ -25,25 +24,26 @@ from fabric_fl._store_urls import GUEST_URL
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network.consortium import INVITATION_DAYS, Guest
 from fabric_fl.network.directory import Home
-from fabric_fl.network.errors import InvitationError, NetworkError
+from fabric_fl.network.errors import InvitationError
 from fabric_fl.network.fabric import bootstrap_bundle
 from fabric_fl.network.fabric.config_signing import ChannelMembers, is_signed, part_of_newcomer, sign
-from fabric_fl.network.fabric.configupdate import guests_of, orderer_owner_error, runs_orderers
+from fabric_fl.network.fabric.configupdate import guests_of, orderer_owner_error
 from fabric_fl.network.fabric.open_network import open_network
-from fabric_fl.network.fabric.topology import load_topology
+from fabric_fl.network.fabric.topology import known_orderers, load_topology
 from fabric_fl.network.membership import address_check
 from fabric_fl.network.membership.consortium_writer import render_consortium, with_member, without_member
 from fabric_fl.network.membership.invitation import Invitation, Request, block_fingerprint, may_be_sent_to
-from fabric_fl.network.membership.reconfiguring import reconfigure
+from fabric_fl.network.membership.orderer_motion import newest_motions
+from fabric_fl.network.membership.orderers import Orderers, can_change_orderers, require_own_orderers
+from fabric_fl.network.membership.reconfiguring import locked_for_changes, reconfigure
 from fabric_fl.network.plan import load
 from fabric_fl.network.store.served import served_stores
-from fl_chaincode.records import ACTIVE, ADMIT, DISMISS, ON_THE_CHANNEL, Motion
+from fl_chaincode.records import ACTIVE, ADMIT, DISMISS, Motion
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.configvalidator import is_configuration
 from hlf.gateway.peer import query_own_peers
 from hlf.gateway.pinned_roots import block_by_number, newest_config_block
 from hlf.mspdir import make_private
-from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.profile import ConnectionProfile
 
@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
 
 _INVITATIONS = "invitations"
+_SAFE_ORDERERS = 3  # The fewest that survive the failure of one.
 
 
 @dataclass(frozen=True)
@@ -91,8 +92,12 @@ class MembershipProposal:
 
     @cached_property
     def addresses(self) -> tuple[address_check.NewcomerAddress, ...]:
-        """The newcomer's peer and blob store addresses, which this member would connect to; empty for a dismissal."""
-        return tuple(address_check.newcomer_addresses(self.request.entry)) if self.request else ()
+        """The addresses of the newcomer's servers, which this member would connect to; empty for a dismissal."""
+        if self.request is None:
+            return ()
+        listed = address_check.newcomer_addresses(self.request.entry)
+        orderer = self.request.orderer  # It is on the host of the first peer.
+        return (*listed, *([dataclasses.replace(listed[0], what="orderer", address=str(orderer))] if orderer else []))
 
 
 class Members:
@@ -121,6 +126,7 @@ class Members:
         self._notify = notify
         plan = load(self._home)
         self._on_fabric, self._is_guest = plan.engine == "fabric", bool(plan.guests)
+        self._has_own_orderers = can_change_orderers(plan)
         self._query = partial(query_own_peers, self._profile, "qscc")
 
     def _require_operator(self) -> None:
@@ -130,12 +136,24 @@ class Members:
                 remedy="Ask your operator.",
             )
 
-    @cached_property
+    @property
     def _channel_members(self) -> ChannelMembers:
-        return ChannelMembers(self._home.root)
+        return ChannelMembers(self._home.root)  # It is not kept, because members and orderers change.
+
+    @cached_property
+    def orderers(self) -> Orderers:
+        """The manager of the members' orderers. It raises `OrdererError` in a network that cannot change them."""
+        return Orderers(self._profile, self._ledger, self._home, self._notify)
 
     def invite(
-        self, guest: str, contact: str = "", *, days: int = INVITATION_DAYS, model: bytes = b"", page: str = ""
+        self,
+        guest: str,
+        contact: str = "",
+        *,
+        days: int = INVITATION_DAYS,
+        model: bytes = b"",
+        page: str = "",
+        orderer: bool | None = None,
     ) -> Invitation:
         """Create a signed invitation for one organisation to join the network; keep a copy in the profile folder.
 
@@ -146,9 +164,17 @@ class Members:
             model: A trained model to enclose for the invited organisation to try out, from `SavedModel.to_bytes`.
             page: URL of the inviting member's web interface, to which the invited organisation can post its join
                 request.
+            orderer: Whether the invited organisation is to run an orderer. By default it is while every member runs
+                one, and there are fewer than three.
         """
         self._require_operator()
         plan = load(self._home)
+        if orderer:
+            require_own_orderers(plan)
+        elif orderer is None:
+            members = plan.consortium.organisations
+            is_short = len(plan.consortium.ordering) < _SAFE_ORDERERS and all(each.orderers for each in members)
+            orderer = self._has_own_orderers and is_short
         own = self._ledger.participant(self._profile.msp_id)
         invitation = Invitation(
             guest=guest,
@@ -159,6 +185,7 @@ class Members:
             consortium=render_consortium(plan.consortium),
             home="" if self._on_fabric else str(self._home.root),
             model=base64.b64encode(model).decode(),
+            wants_orderer=orderer,
             page=page if may_be_sent_to(page, plan.engine) else "",
         )
         if self._on_fabric:
@@ -168,6 +195,9 @@ class Members:
                 parts=tuple(
                     bootstrap_bundle.part_of(authority, network.topology, network.layout)
                     for authority in network.topology.authorities
+                ),
+                orderers=tuple(
+                    str(each) for each in known_orderers(network.layout) if each not in plan.consortium.ordering
                 ),
                 genesis=base64.b64encode(network.layout.genesis.read_bytes()).decode(),
                 config=base64.b64encode(
@@ -232,7 +262,7 @@ class Members:
         """Reject a join request that makes consortium.yaml invalid, has a disallowed blob URL or reuses an MSP ID."""
         with_member(render_consortium(load(self._home).consortium), request.entry)
         address_check.newcomer_addresses(request.entry)
-        if any(each.msp_id == request.entry.msp_id for each in self._ledger.participants()):
+        if request.entry.msp_id in {*(each.msp_id for each in self._ledger.participants()), *self._dismissed()}:
             raise InvitationError(
                 f"{request.entry.msp_id} was a member before, and its name cannot be used again",
                 remedy="The newcomer joins again under another name: `fabric-fl join invitation.fl --name NAME`.",
@@ -252,7 +282,10 @@ class Members:
         ]
 
     def _membership_motions(self) -> list[Motion]:
-        return [motion for motion in self._ledger.motions() if motion.kind in ON_THE_CHANNEL]
+        return [motion for motion in self._ledger.motions() if motion.kind in (ADMIT, DISMISS)]
+
+    def _dismissed(self) -> set[str]:
+        return {motion.subject for motion in self._membership_motions() if motion.kind == DISMISS and motion.carried}
 
     def _unreadable_motions(self) -> list[tuple[Motion, str]]:
         """Return the motions to admit an organisation whose join request is unusable, each with the reason."""
@@ -407,17 +440,13 @@ class Members:
         return self._ledger.vote_on_motion(request_id, DISMISS, msp_id, signature=signature)
 
     def runs_orderers(self) -> bool:
-        """Return whether this member runs orderers of the channel, which others must take over before it leaves."""
-        members = load(self._home).consortium.organisations
-        if not self._on_fabric or not any(each.orderers for each in members if each.msp_id == self._profile.msp_id):
-            return False
-        try:
-            return runs_orderers(self._channel_members.current_config().config, self._profile.msp_id)
-        except NetworkError:  # the channel cannot be queried now, so rely on consortium.yaml
-            return True
+        """Return whether this member runs orderers that another member must take over before it leaves."""
+        plan = load(self._home)
+        ordering = {each.msp_id for each in plan.consortium.organisations if each.orderers}
+        return self._on_fabric and self._profile.msp_id in ordering and (len(ordering) == 1 or not plan.here)
 
     def check_leaving(self) -> None:
-        """Raise `NetworkError` if this member runs orderers of the channel, and therefore cannot leave yet."""
+        """Raise `NetworkError` if no other member can take over this one's orderers, so that it cannot leave yet."""
         if self.runs_orderers():
             raise orderer_owner_error(self._profile.msp_id)
 
@@ -427,7 +456,7 @@ class Members:
         Call this before `FLLedger.withdraw`, after which the organisation can no longer vote.
 
         Raises:
-            NetworkError: This member runs some of the channel's orderers.
+            NetworkError: No other member can take over this one's orderers.
         """
         self.check_leaving()
         if self._profile.msp_id in self._ledger.consortium().organisations:
@@ -441,15 +470,16 @@ class Members:
             return f"{len(motion.votes)} have agreed, {max(1, missing)} more must.{against}"
         if self._on_fabric and (waits := self._submit_channel_update(motion)):
             return waits
-        with self._locked():
+        with locked_for_changes(self._home):
             return self._remove_member(motion.subject) if motion.kind == DISMISS else self._add_member(motion)
 
-    @contextmanager
-    def _locked(self) -> Iterator[None]:
-        """Hold a file lock, so that only one command or web request at a time changes consortium.yaml."""
-        with (self._home.root / ".members").open("w") as file:
-            portability.lock(file, wait=True)
-            yield
+    def follow_first_orderer(self, motion: Motion) -> str:
+        """Help to add the orderer that a new member has named in its request; return what that waits for, or ""."""
+        request = Request.from_text(motion.attachment or "") if motion.kind == ADMIT else None
+        if request is None or request.orderer is None or not self._has_own_orderers:
+            return ""
+        has_asked = motion.subject in newest_motions(self._ledger.motions())
+        return next(iter(self.orderers.follow()), "") if has_asked else f"{request.name} is starting its orderer."
 
     def reload_motion(self, motion: Motion) -> Motion:
         """Return the current state of a motion from the ledger."""
@@ -458,13 +488,15 @@ class Members:
     def follow(self) -> list[str]:
         """Add or remove the organisations that a majority has voted to admit or dismiss, on the channel and locally.
 
+        Changes of the members' orderers are followed too.
+
         Returns:
             For each change that cannot be completed yet, a sentence that says what it is waiting for.
         """
         if self._is_guest:  # A guest learns of new members from the ledger.
             return []
         known = [member.msp_id for member in load(self._home).consortium.members]
-        gone = {each.msp_id for each in self._ledger.participants() if each.status != ACTIVE}
+        gone = {each.msp_id for each in self._ledger.participants() if each.status != ACTIVE} | self._dismissed()
         decided = [each.motion for each in self.questions(decided=True) if each.motion and each.motion.carried]
         # Still to apply: dismissals of listed members, and admissions of unlisted ones that are not inactive.
         open_ = [
@@ -473,7 +505,10 @@ class Members:
             if (motion.subject in known) == (motion.kind == DISMISS)
             and (motion.kind == DISMISS or motion.subject not in gone)
         ]
-        return [waits for motion in open_ if (waits := self.apply_motion(motion))]
+        # Admissions come first, because a newcomer may have taken over the orderer of a member that has left.
+        open_.sort(key=lambda motion: motion.kind == DISMISS)
+        waits = [each for motion in open_ if (each := self.apply_motion(motion))]
+        return waits + (self.orderers.follow() if self._has_own_orderers else [])
 
     def keep_following(
         self, notify: Callable[[str], None], pause_s: float, *, continue_on_error: bool = False
@@ -512,6 +547,11 @@ class Members:
             change = self._channel_members.admission(now, request.entry, request.root)
         else:
             change = self._channel_members.dismissal(now, motion.subject)
+            own = (motion.signatures or {}).get(self._profile.msp_id)
+            if own and not is_signed(own, change) and motion.subject != self._profile.msp_id:
+                # This member has agreed, and the channel has changed since, for example by an earlier step.
+                signature = sign(change, self._profile.admin)
+                motion = self._ledger.vote_on_motion(motion.request_id, DISMISS, motion.subject, signature=signature)
         signatures = motion.signatures or {}
         if self._channel_members.send(now, change, signatures):
             return "The change was submitted to the channel's orderers."
@@ -578,6 +618,8 @@ class Members:
                     f"{guest.name} was a guest of {gone[0].name}, and remains a member that can read. Agree on another "
                     f"operator, or run `fabric-fl consortium dismiss {guest.msp_id}`."
                 )
+            if self._has_own_orderers:  # consortium.yaml may know no orderer but this member's.
+                self.orderers.adopt(self._channel_members.current_config())
             reconfigure(self._home, lambda text: without_member(text, gone[0].name), self._notify)
         return ""
 

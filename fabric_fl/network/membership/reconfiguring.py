@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortiumfile import load_consortium, read_consortium
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.membership.consortium_writer import render_consortium
 from fabric_fl.network.plan import load_requested
+from hlf.osutil import portability
 from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.textfile import edit_text, read_text
+
+
+@contextmanager
+def locked_for_changes(home: Home) -> Iterator[None]:
+    """Hold a file lock, so that only one command, web request or service at a time changes members or orderers."""
+    with (home.root / ".members").open("w") as file:
+        portability.lock(file, wait=True)
+        yield
 
 
 def reconfigure(home: Home, change: Callable[[str], str], notify: Callable[[str], None]) -> None:
@@ -20,7 +30,7 @@ def reconfigure(home: Home, change: Callable[[str], str], notify: Callable[[str]
     left unchanged, and the change applies only to those settings.
     """
     requested = load_requested(home)
-    file = home.root.parent / "network" / "consortium.yaml"
+    file = home.consortium_file
     if not file.exists():
         text = change(render_consortium(requested.consortium))
         file.parent.mkdir(exist_ok=True)

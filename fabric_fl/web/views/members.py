@@ -109,7 +109,7 @@ class LeavePage(Page):
     own: queries.Member
     """The ledger's information about this organisation."""
     orderers: tuple[str, tuple[str, ...]] | None
-    """Why others must take over its orderers first, and how; None if it runs none."""
+    """Why others must take over its orderers first, and how; None if they need not."""
     leave_command: str
     """The command with which the organisation can leave instead."""
 

@@ -1,0 +1,58 @@
+"""`fabric-fl network backup` and `restore`: save one site's part of a network, and bring it back."""
+
+from __future__ import annotations
+
+import datetime
+from pathlib import Path
+
+import click
+
+from fabric_fl.cli.support.following import follow_until_done, print_progress, with_no_wait
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.printed_commands import home_option, home_or_profile
+from fabric_fl.network.directory import shown
+
+
+@click.command()
+@click.argument("folder", type=click.Path(path_type=Path, file_okay=False))
+@home_or_profile
+@with_output
+def backup(folder: Path, home: Path, out: Output) -> None:
+    """Copy this site's keys, ledger, private folder and blobs to FOLDER, replacing the backup there.
+
+    Your peer stops for a moment, and the other members continue. The backup is not encrypted.
+    """
+    from fabric_fl.network.backup import back_up
+
+    made = back_up(folder, home, print_progress)
+    out.text(
+        f"{folder} holds the backup. It has your keys: keep it secret.", {"folder": str(folder), "made": made.made}
+    )
+
+
+@click.command()
+@click.argument("folder", type=click.Path(path_type=Path, file_okay=False))
+@with_no_wait
+@home_option()
+@with_output
+def restore(folder: Path, no_wait: bool, home: Path, out: Output) -> None:
+    """Start this site from the backup in FOLDER, and catch up with the other members.
+
+    The network's present folder is kept under another name. Your orderer rejoins once a majority has signed that, which
+    their services do automatically.
+    """
+    from fabric_fl.network import restore as restoring
+
+    done = restoring.restore(folder, home, print_progress)
+    profiles = done.network.profiles() if done.network.plan.here else []
+    waits = [line for profile in profiles for line in follow_until_done(profile, no_wait=no_wait)]
+    made = datetime.datetime.fromisoformat(done.backup.made)
+    lines = [f"The backup of {made:%Y-%m-%d %H:%M} UTC is restored, and the network is up."]
+    if done.has_gone_back:
+        lines.append(
+            "The ledger is back at that time. Before any job starts, replace each masked task that was running: "
+            "`fabric-fl task next OLD NEW`, and `fabric-fl task cancel OLD`."
+        )
+    if waits:
+        lines.append("`fabric-fl consortium follow`, or the service, completes what is still waiting.")
+    out.text("\n".join(lines), {"made": done.backup.made, "kept": done.kept and shown(done.kept), "waits": waits})

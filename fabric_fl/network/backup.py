@@ -1,0 +1,242 @@
+"""Copy what a site cannot replace into a folder, while the other members continue.
+
+A backup folder holds `current`, with backup.json, consortium.yaml and the network's directory as `network`. A new
+backup is written beside it as `partial`, shares unchanged files with it through hard links, and replaces it only when
+it is complete.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import hashlib
+import json
+import os
+import shutil
+import sqlite3
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+from fabric_fl.network.devnet import DEVNET
+from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.doctor.ledger import heights
+from fabric_fl.network.errors import BackupError
+from fabric_fl.network.fabric.engine import local_topology
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.topology import Topology, load_topology
+from fabric_fl.network.plan import Plan, load
+from fabric_fl.network.readiness import wait_for_own_peers
+from fabric_fl.network.runner import runner_of
+from hlf.mspdir import make_private
+from hlf.osutil.atomic_write import write_atomically
+from hlf.profile import ParticipantFile, ProfileError
+
+_SCHEMA = 1
+_CURRENT, _PARTIAL, _PREVIOUS = "current", "partial", "previous"
+_DATABASES = (".db", ".sqlite")
+_DATABASE_LOGS = tuple(f"{database}-{log}" for database in _DATABASES for log in ("wal", "shm", "journal"))
+
+
+@dataclass(frozen=True)
+class Backup:
+    """A complete backup.
+
+    Attributes:
+        folder: The folder with its files.
+        made: When it was made, in ISO 8601.
+        network: A digest that tells this site's network from any other.
+        height: The number of blocks that the site's peers had when the backup began; 0 if that is not known.
+        has_orderers: Whether it includes the orderers' data, because the other members' orderers could not replace it.
+    """
+
+    folder: Path
+    made: str
+    network: str
+    height: int
+    has_orderers: bool
+
+    @property
+    def home(self) -> Home:
+        """The copy of the network's directory."""
+        return Home(self.folder / "network")
+
+    @property
+    def consortium(self) -> Path:
+        """Path of the copy of consortium.yaml, which exists if the site had that file."""
+        return self.folder / "consortium.yaml"
+
+    @classmethod
+    def find(cls, folder: Path) -> Self | None:
+        """Return the complete backup in a folder, or None.
+
+        Raises:
+            BackupError: Its backup.json is damaged, or of a later release.
+        """
+        for path in (folder / name / "backup.json" for name in (_CURRENT, _PREVIOUS)):
+            if path.exists():
+                try:
+                    record = json.loads(path.read_text())
+                    if record.pop("schema") == _SCHEMA:
+                        return cls(path.parent, **record)
+                except (ValueError, KeyError, TypeError, AttributeError) as error:
+                    raise BackupError(f"{shown(path)} is damaged", remedy="Use another backup.") from error
+                raise BackupError("a later release made this backup", remedy="Install that release of fabric-fl.")
+        return None
+
+    def save(self) -> None:
+        """Write backup.json."""
+        record = {name: value for name, value in vars(self).items() if name != "folder"}
+        write_atomically(self.folder / "backup.json", json.dumps({"schema": _SCHEMA, **record}, indent=2) + "\n")
+
+
+def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str], None] = lambda _: None) -> Backup:
+    """Copy a site's network into `folder`, replacing an earlier backup there. Its peers stop for a moment.
+
+    Raises:
+        NoNetworkError: There is no network in `home`.
+        BackupError: The folder holds something else, or a file cannot be copied. An earlier backup is then intact.
+    """
+    place, folder = Home.at(home), folder.resolve()
+    plan = load(place)
+    if plan.memory:
+        raise BackupError("this network keeps its ledger in memory", remedy="Start one without --memory.")
+    identity, own = network_digest(place, plan), _own_nodes(place, plan)
+    has_orderers = 2 * len(own.orderers) > len(plan.consortium.ordering)
+    with place.locked():
+        earlier = _earlier_backup(folder, place, identity)
+        now = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
+        backup = Backup(folder / _PARTIAL, now, identity, 0, has_orderers)
+        try:
+            make_private(backup.folder)
+            height = _copy_network(place, plan, own, backup, earlier)
+            if place.consortium_file.exists():
+                shutil.copy2(place.consortium_file, backup.consortium)
+            dataclasses.replace(backup, height=height).save()
+            os.sync()
+            if (folder / _CURRENT).exists():
+                shutil.rmtree(folder / _PREVIOUS, ignore_errors=True)
+                (folder / _CURRENT).rename(folder / _PREVIOUS)
+            backup.folder.rename(folder / _CURRENT)
+        except (OSError, sqlite3.Error) as error:
+            raise BackupError(
+                f"the backup is incomplete: {error}",
+                remedy="An earlier backup in that folder is intact. Correct the cause, and run the command again.",
+            ) from error
+        shutil.rmtree(folder / _PREVIOUS, ignore_errors=True)
+    for path in _kept_elsewhere(place, plan):
+        notify(f"{path} is outside {shown(place.root)}, and not in this backup. Back it up separately.")
+    return dataclasses.replace(backup, folder=folder / _CURRENT, height=height)
+
+
+def network_digest(home: Home, plan: Plan) -> str:
+    """Return the SHA-256 of the root certificates of a site's first organisation, or of its orderers."""
+    folder = home.organisation(plan.members[0].name) / "msp" if plan.members else Layout.of(home).msp("orderer")
+    return hashlib.sha256(b"".join(path.read_bytes() for path in sorted(folder.glob("cacerts/*")))).hexdigest()
+
+
+def _earlier_backup(folder: Path, home: Home, identity: str) -> Backup | None:
+    earlier, remedy = Backup.find(folder), "Name a new folder, on another disk."
+    if folder.is_relative_to(home.root):
+        raise BackupError(f"{shown(folder)} is inside the network's folder", remedy=remedy)
+    if earlier is not None and earlier.network != identity:
+        raise BackupError(f"{shown(folder)} holds the backup of another network or member", remedy=remedy)
+    names = {path.name for path in folder.glob("*")} - {"lost+found"}
+    if earlier is None and (folder.is_file() or names - {_PARTIAL}):
+        raise BackupError(f"{shown(folder)} holds other files than a backup", remedy=remedy)
+    return earlier
+
+
+def _own_nodes(home: Home, plan: Plan) -> Topology:
+    if plan.engine == DEVNET or plan.guests:
+        return Topology((), (), ())
+    return local_topology(plan, load_topology(plan.consortium, Layout.of(home)))
+
+
+def _copy_network(home: Home, plan: Plan, own: Topology, backup: Backup, earlier: Backup | None) -> int:
+    """Copy the ledgers and then all else, so that no blob is older than the ledger; return the ledger's height.
+
+    The ledgers are copied twice, so that their processes need to stop only for the files that have changed meanwhile.
+    """
+    layout, runner = Layout.of(home), runner_of(home)
+    nodes = (*own.peers, *(own.orderers if backup.has_orderers else ()))
+    ledgers = {node.name: layout.node(node.name) / "data" for node in nodes}
+    ledgers |= {DEVNET: home.root / DEVNET} if plan.engine == DEVNET else {}
+
+    def copy(source: Path, skipped: Collection[Path] = ()) -> None:
+        relative = source.relative_to(home.root)
+        _mirror(source, backup.home.root / relative, earlier.home.root / relative if earlier else None, skipped)
+
+    for source in ledgers.values():
+        copy(source)
+    running = [each.name for each in runner.processes() if each.name in ledgers and each.state != "STOPPED"]
+    height = max(heights(home, plan).values(), default=0) if running and backup.has_orderers else 0
+    with ExitStack() as stopped:
+        for name in running:
+            stopped.callback(runner.restart, name)
+            runner.stop(name)
+        for source in ledgers.values():
+            copy(source)
+    replaceable = [
+        *(home.logs, home.root / "supervisord.pid"),
+        *(layout.node(orderer.name) / "data" for orderer in own.orderers),
+        *(home.organisation(member.name) / "coordinator" / "ledger.sqlite" for member in plan.members),
+    ]
+    copy(home.root, {*ledgers.values(), *replaceable})
+    if running:
+        wait_for_own_peers(home, plan, runner.startup_error)
+    return height
+
+
+def _mirror(source: Path, target: Path, earlier: Path | None, skipped: Collection[Path]) -> None:
+    """Make `target` a copy of the folder `source`, but leave the paths in `skipped` as they are."""
+    make_private(target)
+    names = {path.name for path in source.glob("*") if not path.name.endswith(_DATABASE_LOGS)}
+    for path in (path for path in target.iterdir() if path.name not in names):
+        shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
+    for path in (source / name for name in names if source / name not in skipped):
+        with suppress(FileNotFoundError):  # A job has deleted it meanwhile.
+            if path.is_dir() and not path.is_symlink():
+                _mirror(path, target / path.name, earlier and earlier / path.name, skipped)
+            elif path.is_file() or path.is_symlink():
+                _copy_file(path, target / path.name, earlier and earlier / path.name)
+
+
+def _copy_file(source: Path, target: Path, earlier: Path | None) -> None:
+    is_database = source.suffix in _DATABASES and not source.is_symlink() and _is_sqlite(source)
+    if not is_database and _is_same(source, target):
+        return
+    target.unlink(missing_ok=True)  # It may be a hard link into the earlier backup.
+    if is_database:  # SQLite copies a database consistently while another process writes to it.
+        with closing(sqlite3.connect(source, timeout=30)) as live, closing(sqlite3.connect(target)) as copy:
+            live.backup(copy)
+        shutil.copymode(source, target)
+        return
+    if earlier is not None and _is_same(source, earlier):
+        with suppress(OSError):  # Not every file system has hard links.
+            os.link(earlier, target, follow_symlinks=False)
+            return
+    shutil.copy2(source, target, follow_symlinks=False)
+
+
+def _is_sqlite(path: Path) -> bool:
+    with path.open("rb") as file:
+        return file.read(16) == b"SQLite format 3\0"
+
+
+def _is_same(source: Path, copy: Path) -> bool:
+    if not os.path.lexists(copy):
+        return False
+    original, copied = source.lstat(), copy.lstat()
+    return (original.st_size, original.st_mtime_ns) == (copied.st_size, copied.st_mtime_ns)
+
+
+def _kept_elsewhere(home: Home, plan: Plan) -> Iterator[Path]:
+    """Yield each local member's private folder or blob folder that is outside the network's directory."""
+    for member in plan.members:
+        with suppress(ProfileError):
+            settings = ParticipantFile.load(home.organisation(member.name) / "participant.json")
+            folders = [settings.private, *([] if "://" in settings.store else [Path(settings.store)])]
+            yield from (path.resolve() for path in folders if not path.resolve().is_relative_to(home.root))

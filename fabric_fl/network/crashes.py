@@ -1,0 +1,73 @@
+"""Find the network's processes that keep crashing, although supervisord restarts them each time."""
+
+from __future__ import annotations
+
+import datetime
+import os
+import re
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+from fabric_fl.network.directory import Home
+from fabric_fl.network.doctor.finding import Finding
+from fabric_fl.network.program import ProcessStatus
+
+CRASHES = 3
+"""A process keeps crashing once it has ended this many times within five minutes."""
+STEADY_SECONDS = 15
+"""It has recovered once it has run for this long."""
+_PERIOD = datetime.timedelta(minutes=5)
+_TAIL_BYTES = 2**16
+_EXIT = re.compile(r"^(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d),\d+ \w+ exited: (\S+) .*not expected\)$", re.MULTILINE)
+_FORGOTTEN_LOG = "Was the raft log corrupted, truncated, or lost?"
+
+
+def crashing(home: Home, processes: Sequence[ProcessStatus]) -> list[str]:
+    """Return the names of the processes that cannot start, or that have ended repeatedly and not run for long since."""
+    since = f"{datetime.datetime.now().astimezone() - _PERIOD:%Y-%m-%d %H:%M:%S}"  # supervisord logs the local time.
+    log = _tail(home.logs / "supervisord.log").rpartition("supervisord started with pid")[2]
+    exits = Counter(name for moment, name in _EXIT.findall(log) if moment >= since)
+    return [
+        process.name
+        for process in processes
+        if process.state in ("BACKOFF", "FATAL")
+        or (exits[process.name] >= CRASHES and process.state != "STOPPED" and process.uptime_s < STEADY_SECONDS)
+    ]
+
+
+def crash_findings(home: Home, processes: Sequence[ProcessStatus]) -> list[Finding]:
+    """Return a finding for each process that keeps crashing, with its last error."""
+    errors = {name: last_error(home, name) for name in crashing(home, processes)}
+    return [
+        Finding(
+            f"{name} keeps crashing: {error}",
+            known_remedy(home, error) or f"{home.command('network', 'logs', name)} shows why.",
+        )
+        for name, error in errors.items()
+    ]
+
+
+def last_error(home: Home, name: str) -> str:
+    """Return the last line of a process's log, or the message of its last panic, which a long stack trace follows."""
+    text = _tail(home.logs / f"{name}.log").strip()
+    return str((re.findall(r"^panic: .*", text, re.MULTILINE) or text.splitlines() or ["it printed nothing"])[-1])
+
+
+def known_remedy(home: Home, error: str) -> str:
+    """Return what to do about an error in a process's log; "" if that is not known."""
+    if _FORGOTTEN_LOG not in error:
+        return ""
+    return (
+        "The other orderers remember blocks that this one has lost, as after a copy of an older folder. "
+        f"{home.command('orderer', 'rejoin')} brings it back."
+    )
+
+
+def _tail(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
+            return file.read().decode(errors="replace")
+    except OSError:
+        return ""

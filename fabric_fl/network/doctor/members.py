@@ -1,0 +1,46 @@
+"""Compare a site's members and orderers with the channel's, and warn if the orderers cannot lose one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fabric_fl._text import listed
+from fabric_fl.errors import FabricFLError
+from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.doctor.finding import Finding, Weakness
+from fabric_fl.network.fabric.configupdate import guests_of
+from fabric_fl.network.fabric.consenters import consenters_of, fault_tolerance, local_consenter
+from fabric_fl.network.fabric.engine import local_topology
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.topology import load_topology
+from fabric_fl.network.plan import Plan
+from hlf.channel.channelconfig import ChannelConfig
+from hlf.gateway.peer import channel_config
+from hlf.profile import ConnectionProfile
+
+
+def check_members(home: Home, plan: Plan) -> list[Finding]:
+    """Return a finding for each difference between consortium.yaml and the channel, and for too few orderers."""
+    try:
+        config = channel_config(ConnectionProfile.load(home.organisation(plan.organisations[0].name)))
+    except (FabricFLError, OSError):
+        return []  # Other checks find a missing profile, and a peer that does not answer.
+    return list(_findings(home, plan, config))
+
+
+def _findings(home: Home, plan: Plan, config: ChannelConfig) -> Iterator[Finding]:
+    follow = f"`fabric-fl consortium follow --profile {shown(home.organisation(plan.organisations[0].name))}`"
+    remedy = f"{follow} adopts what the members have decided, or says what it waits for."
+    known, present = set(plan.consortium.msp_ids), set(config.organizations) - set(guests_of(config.config))
+    if missing := sorted(present - known):
+        yield Finding(f"consortium.yaml lacks {listed(missing)}, which the channel has", remedy)
+    if gone := sorted(known - present):
+        yield Finding(f"consortium.yaml lists {listed(gone)}, which the channel does not", remedy)
+    consenters, layout = consenters_of(config.config), Layout.of(home)
+    for orderer in local_topology(plan, load_topology(plan.consortium, layout)).orderers:
+        is_listed = local_consenter(orderer, layout).key in {each.key for each in consenters}
+        if not is_listed or not layout.chain(orderer.name, config.channel_id).exists():
+            yield Finding(f"{orderer.name} is not part of the channel", remedy)
+    if warning := fault_tolerance(len(consenters)):
+        add = "Invite more companies, or have a member run `fabric-fl orderer add`"
+        yield Weakness(warning, "Three survive the failure of one." + ("" if plan.consortium.orderers else f" {add}."))

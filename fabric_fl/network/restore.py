@@ -1,0 +1,134 @@
+"""Restore a site's network from a backup, and catch up with what the other members have done since."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import shutil
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from fabric_fl.network import lifecycle
+from fabric_fl.network.backup import Backup, network_digest
+from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.doctor.ledger import heights
+from fabric_fl.network.engine import choose_engine
+from fabric_fl.network.errors import BackupError
+from fabric_fl.network.fabric import renewal
+from fabric_fl.network.fabric.engine import local_topology
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.topology import load_topology
+from fabric_fl.network.plan import Plan, load, load_requested
+from fabric_fl.network.runner import runner_of
+
+
+@dataclass(frozen=True)
+class Restored:
+    """The result of a restore.
+
+    Attributes:
+        backup: The backup that was used.
+        network: The running network. Its members may be those of the backup's time, until it follows the ledger.
+        kept: Where the folder that was there before is now; None if there was none.
+    """
+
+    backup: Backup
+    network: lifecycle.RunningNetwork
+    kept: Path | None
+
+    @property
+    def has_gone_back(self) -> bool:
+        """Whether the ledger itself is that of the backup, because no other member's orderers have kept it."""
+        return self.backup.has_orderers or not self.network.plan.here
+
+
+def restore(folder: Path, home: str | Path = ".network", notify: Callable[[str], None] = lambda _: None) -> Restored:
+    """Put a backup in place of the network in `home`, renew its certificates, and start it.
+
+    An orderer whose data the backup lacks stays out of the channel until `Members.follow` lets it rejoin.
+
+    Raises:
+        BackupError: There is no backup, it is of another network, or it would undo blocks that other members have.
+        EngineError: Fabric's programs are not found.
+        NotReadyError: The restored network did not start.
+    """
+    place, backup = Home.at(home), Backup.find(folder.resolve())
+    if backup is None:
+        raise BackupError(
+            f"{shown(folder.resolve())} holds no complete backup",
+            remedy="Name the folder that `fabric-fl network backup` has written.",
+        )
+    plan, requested = load(backup.home), load_requested(backup.home)
+    environ = {**os.environ, "FABRIC_RUNTIME": plan.runtime}
+    engine = None if plan.guests else choose_engine(plan.engine, environ, backup.home)[0]
+    _check_target(place, backup, plan)
+    lifecycle.down(place.root)
+    kept = _put_in_place(place, backup, plan)
+    if kept is not None:
+        notify(f"The folder that was here is now {shown(kept)}. It may hold newer keys and updates.")
+    if engine is not None and plan.engine == "fabric":
+        authorities = {each.name for each in load_topology(plan.consortium, Layout.of(place)).authorities}
+        programs, runner = engine.programs(plan, place), runner_of(place, plan.runtime)
+        runner.prepare(programs, notify)
+        runner.run([program for program in programs if program.name in authorities])
+    renewal.renew(place.root)
+    running = lifecycle.up(
+        requested.consortium,
+        home=place.root,
+        engine=plan.engine,
+        chaincodes=requested.chaincodes,
+        upgrade=False,
+        tell=notify,
+    )
+    return Restored(backup, running, kept)
+
+
+def _check_target(home: Home, backup: Backup, plan: Plan) -> None:
+    if backup.folder.is_relative_to(home.root):
+        raise BackupError(f"the backup is inside {shown(home.root)}", remedy="Move it to another folder first.")
+    has_keys = any(home.root.glob("*/msp/cacerts/*"))
+    if has_keys and network_digest(home, plan) != backup.network and runner_of(home).is_running():
+        raise BackupError(
+            f"another network runs in {shown(home.root)}",
+            remedy=f"Restore in a separate folder, or stop that network with {home.command('network', 'down')}.",
+        )
+    if backup.has_orderers and plan.here:
+        own = tuple(f"-{name}" for name in plan.here)
+        others = {name: height for name, height in heights(backup.home, plan).items() if not name.endswith(own)}
+        if ahead := [name for name, height in others.items() if height > backup.height]:
+            raise BackupError(
+                f"{ahead[0]} has newer blocks than this backup, whose orderers would start a second chain",
+                remedy="All members stop their networks. You restore this backup, and each of the others then restores "
+                "one that is no newer.",
+            )
+
+
+def _put_in_place(home: Home, backup: Backup, plan: Plan) -> Path | None:
+    """Copy a backup to the network's directory, and return the new path of the folder that was there."""
+    copy = Home(home.root.with_name(f"{home.root.name}.restoring"))
+    try:
+        shutil.rmtree(copy.root, ignore_errors=True)
+        shutil.copytree(backup.home.root, copy.root, symlinks=True)
+    except OSError as error:
+        raise BackupError(
+            f"the backup cannot be copied: {error}", remedy="Correct the cause, and run the command again."
+        ) from error
+    if plan.engine == "fabric" and not plan.guests and not backup.has_orderers:
+        layout = Layout.of(copy)
+        for orderer in local_topology(plan, load_topology(plan.consortium, layout)).orderers:
+            layout.rejoin_mark(orderer.name).touch()
+    kept = _set_aside(home.root) if home.root.exists() else None
+    copy.root.rename(home.root)
+    file = home.consortium_file
+    if backup.consortium.exists() and not (file.exists() and file.read_bytes() == backup.consortium.read_bytes()):
+        if file.exists():
+            _set_aside(file)
+        file.parent.mkdir(exist_ok=True)
+        shutil.copy2(backup.consortium, file)
+    return kept
+
+
+def _set_aside(path: Path) -> Path:
+    names = (f"{path.name}.damaged{f'-{number}' if number > 1 else ''}" for number in itertools.count(1))
+    return path.rename(next(path.with_name(name) for name in names if not path.with_name(name).exists()))

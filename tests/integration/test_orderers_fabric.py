@@ -1,0 +1,177 @@
+"""Orderers come and go on Hyperledger Fabric, at sites that run no service and share no folder.
+
+The tests build on each other, in the order of this file.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+import pytest
+from companies import Companies, Company, Folder
+from fabric_programs import needs_fabric
+from waiting import wait_for
+
+from fabric_fl.network.directory import Home
+from fabric_fl.network.supervision import Supervisor
+
+pytestmark = [*needs_fabric, pytest.mark.timeout(900)]
+
+OWN = "--profile .network/$ORG"
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Companies]:
+    with ExitStack() as stack:
+        made = Companies()
+        for name in ("org1", "org2", "org3", "org4"):
+            folder = tmp_path_factory.mktemp(name)
+            made[name] = Company(name, Folder(folder), variables={"HOME": str(folder)})
+            stack.callback(made[name].shell, "fabric-fl network down", check=False)
+            stack.callback(made[name].end_jobs)
+        yield made
+
+
+def admit(host: Company, newcomer: Company, *voters: Company) -> None:
+    request = f"{newcomer.name}-request.fl"
+    host.shell(f"fabric-fl invite {newcomer.name} --out {newcomer.name}.fl {OWN}")
+    host.send(newcomer, f"{newcomer.name}.fl")
+    join = f"fabric-fl join {newcomer.name}.fl --out {request}"
+    newcomer.shell(f"{join} --no-wait")
+    newcomer.send(host, request)
+    host.shell(f"yes | fabric-fl consortium agree {request} --inside --no-wait {OWN}")
+    agree = f"exec fabric-fl consortium agree {newcomer.name} --inside {OWN} < <(yes)"
+    finish(newcomer.begin(join), *(each.begin(agree) for each in (host, *voters)))
+
+
+def finish(*processes: subprocess.Popen[str]) -> None:
+    for process in processes:
+        printed, errors = process.communicate(timeout=240)
+        assert process.returncode == 0, f"{process.args}\n{printed}\n{errors}"
+
+
+@contextmanager
+def following(*sites: Company) -> Iterator[None]:
+    """Have sites follow the members' decisions, as their services would."""
+    script = (
+        f"while [ ! -e enough ]; do fabric-fl consortium follow --no-wait {OWN} || true; sleep 2; done 2>> follow.log"
+    )
+    running = [site.begin(f"rm -f enough; {script} >&2") for site in sites]
+    try:
+        yield
+    finally:
+        for site in sites:
+            (site.machine.folder / "enough").touch()
+        finish(*running)
+    for site in sites:
+        site.shell(f"fabric-fl consortium follow {OWN}")
+
+
+def orderers(site: Company) -> list[str]:
+    return sorted(each["member"] for each in json.loads(site.shell("fabric-fl orderer list --format json").stdout))
+
+
+def commits_without(stopped: Company, writer: Company, name: str) -> None:
+    """Check that a transaction commits while one site's orderer is stopped, so that all the others take part."""
+    supervisor = Supervisor(Home.at(stopped.machine.folder / ".network"))
+    supervisor.stop(f"orderer0-{stopped.name}")
+    try:
+        wait_for(
+            lambda: writer.shell(f"fabric-fl participant register '{name}' {OWN}", check=False).returncode == 0, 90
+        )
+    finally:
+        supervisor.restart(f"orderer0-{stopped.name}")
+
+
+def test_the_founder_starts_alone_and_is_told_that_one_orderer_is_too_few(sites: Companies) -> None:
+    org1 = sites["org1"]
+
+    said = org1.shell("fabric-fl network up --host localhost --name Org1").stdout
+
+    assert "the channel has one orderer" in said
+    assert org1.query("participants:Read", "Org1MSP")["name"] == "Org1"
+    assert "holds another network" in org1.shell("fabric-fl network up --host localhost --name X", check=False).stderr
+    assert "no member but org1 runs an orderer" in org1.shell("fabric-fl orderer remove", check=False).stderr
+    assert "must take these over first" in org1.shell(f"fabric-fl consortium leave --yes {OWN}", check=False).stderr
+
+
+def test_the_founder_of_two_is_restored_without_starting_a_second_chain(sites: Companies) -> None:
+    org1, org2 = sites["org1"], sites["org2"]
+    admit(org1, org2)
+    assert orderers(org1) == orderers(org2) == ["org1", "org2"]
+    assert org2.doctor() == ["warning  members: the channel has two orderers: it stops when either fails"]
+    org1.shell("fabric-fl network backup backup")
+    org2.shell(f"fabric-fl participant register 'After the backup' {OWN}")
+    org1.shell("fabric-fl network down; rm -r .network network")
+
+    org1.shell("fabric-fl network restore backup")
+
+    assert org1.query("participants:Read", "Org2MSP")["name"] == "After the backup"
+    org1.shell(f"fabric-fl participant register 'Restored' {OWN}")
+    wait_for(lambda: org2.query("participants:Read", "Org1MSP")["name"] == "Restored", 30)
+
+
+def test_a_backup_from_before_a_newcomer_follows_the_ledger_and_rejoins(sites: Companies) -> None:
+    org1, org2, org3 = (sites[name] for name in ("org1", "org2", "org3"))
+    admit(org1, org3, org2)
+    org1.shell("fabric-fl network down")
+
+    with following(org2, org3):
+        said = org1.shell("fabric-fl network restore backup").stderr
+
+    assert "is now .network.damaged" in said
+    assert orderers(org1) == ["org1", "org2", "org3"]
+    assert org1.doctor() == []
+    commits_without(org2, org1, "Restored again")
+
+
+def test_up_and_status_fail_while_a_copied_orderer_crashes_and_rejoin_cures_it(sites: Companies) -> None:
+    org1, org2, org3 = (sites[name] for name in ("org1", "org2", "org3"))
+    org3.shell("fabric-fl network down; cp -a .network copy; fabric-fl network up")
+    org3.shell(f"fabric-fl participant register 'After the copy' {OWN}")
+    org3.shell("fabric-fl network down; rm -r .network; mv copy .network")
+
+    up = org3.shell("fabric-fl network up", check=False)
+
+    assert (up.returncode, "orderer0-org3" in up.stderr, "fabric-fl orderer rejoin" in up.stderr) == (1, True, True)
+    wait_for(lambda: "orderer0-org3 keeps crashing" in org3.shell("fabric-fl network status", check=False).stdout, 60)
+    assert org3.shell("fabric-fl network status", check=False).returncode == 1
+    with following(org1, org2):
+        org3.shell("fabric-fl orderer rejoin")
+    commits_without(org1, org3, "Rejoined")
+
+
+def test_a_newcomer_reads_the_whole_chain_after_the_only_founder_has_left(sites: Companies) -> None:
+    org1, org2, org3, org4 = sites.values()
+    org1.shell(f"fabric-fl consortium leave --yes {OWN}")
+    finish(*(site.begin(f"fabric-fl consortium dismiss Org1MSP {OWN}") for site in (org2, org3)))
+    org1.shell("fabric-fl network down")
+    assert orderers(org2) == ["org2", "org3"]
+
+    admit(org2, org4, org3)
+
+    assert orderers(org4) == ["org2", "org3", "org4"]
+    assert len(sites.train("later", ("org2", "org3", "org4"))) == 1
+    org4.shell(f"fabric-fl audit export later later.tar {OWN}")
+    answer = json.loads(org4.shell("fabric-fl audit verify later.tar --format json").stdout)
+    assert answer["holds"], answer["findings"]
+
+
+def test_a_member_removes_its_orderer_and_needs_the_others_agreement_for_a_new_one(sites: Companies) -> None:
+    _, org2, org3, org4 = sites.values()
+    port = json.loads(org4.shell("fabric-fl orderer list --format json").stdout)[-1]["address"].partition(":")[2]
+    with following(org2, org3):
+        org4.shell("fabric-fl orderer remove")
+    assert "orderer0-org4" not in [process["name"] for process in org4.status()["processes"]]
+
+    org4.shell(f"fabric-fl orderer add --port {port} --no-wait")
+
+    assert "fabric-fl orderer agree org4" in org2.shell(f"fabric-fl consortium follow --no-wait {OWN}").stderr
+    assert "fabric-fl orderer agree Org4MSP" in org3.shell(f"fabric-fl todo {OWN}").stdout
+    assert orderers(org2) == ["org2", "org3"]
+    finish(*(site.begin("fabric-fl orderer agree org4") for site in (org2, org3)))
+    org4.shell(f"fabric-fl consortium follow {OWN}")
+    commits_without(org2, org4, "Back")

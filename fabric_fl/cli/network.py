@@ -301,7 +301,10 @@ def service(home: Path, out: Output) -> None:
 @home_or_profile
 @with_output
 def renew(home: Path, out: Output) -> None:
-    """Renew every certificate that expires within a month, while the network runs."""
+    """Renew every certificate that expires within a month, while the network runs.
+
+    The service that `network service` installs does this automatically.
+    """
     from fabric_fl.network.fabric import renewal
 
     done = renewal.renew(home, notify=lambda line: click.echo(line, err=True))
@@ -311,7 +314,10 @@ def renew(home: Path, out: Output) -> None:
         else ["No certificate expires within a month."]
     )
     if done.clients:
-        lines.append(f"Restart the training jobs of {', '.join(done.clients)} within a month. Nothing is lost.")
+        lines.append(
+            f"Restart the training jobs of {', '.join(done.clients)} within a month. Nothing is lost. "
+            "`participant serve` restarts its jobs automatically."
+        )
     out.text("\n".join(lines), vars(done))
 
 

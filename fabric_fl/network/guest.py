@@ -17,7 +17,7 @@ from fabric_protos.common import common_pb2
 from fabric_fl.network.consortium import Guest, Organisation
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import ConsortiumError, OthersAwaitedError
-from fabric_fl.network.fabric.caconfig import CERTIFICATE_HOURS
+from fabric_fl.network.fabric.caconfig import certificate_lifetime
 from fabric_fl.network.fabric.enrolment import ALL_ROLES, write_dir_atomically
 from fabric_fl.network.plan import Plan
 from hlf.authority import CertificateAuthority, subject_name
@@ -99,7 +99,7 @@ def _ca_folder(home: Home) -> Path:
 def _issue(authority: CertificateAuthority, role: str, key: ec.EllipticCurvePrivateKey) -> bytes:
     attributes = {"hf.EnrollmentID": role, "hf.Type": role, "hf.Affiliation": ""}
     attributes |= {"fl.roles": ALL_ROLES} if role == "client" else {}
-    end = datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=CERTIFICATE_HOURS)
+    end = datetime.datetime.now(datetime.UTC) + certificate_lifetime()
     return certificate_pem(
         authority.issue(key.public_key(), subject_name(role, (role,)), attributes=attributes, not_after=end)
     )

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import datetime
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from cryptography import x509
@@ -20,14 +21,14 @@ from fabric_fl.network.chaincode import contract_processes, write_connections
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NotReadyError
 from fabric_fl.network.fabric import programs
-from fabric_fl.network.fabric.caconfig import TLS_CERTIFICATE
+from fabric_fl.network.fabric.caconfig import TLS_CERTIFICATE, renewal_period
 from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.engine import local_enrolments, local_topology
 from fabric_fl.network.fabric.enrolment import Enrolment, authority_of, hosts_of, read_key, secret_of
 from fabric_fl.network.fabric.open_network import ExistingNetwork, open_network
 from fabric_fl.network.fabric.rules import load_served
 from fabric_fl.network.fabric.tools import nodes_version
-from fabric_fl.network.fabric.topology import Authority
+from fabric_fl.network.fabric.topology import Authority, Peer
 from fabric_fl.network.plan import load
 from fabric_fl.network.runner import Runner, runner_of
 from fabric_fl.network.store.served import served_stores
@@ -35,8 +36,8 @@ from hlf.ca import CAClient, CAUnavailable
 from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.polling import poll_until
 
-SOON = datetime.timedelta(days=30)
 _SECONDS = 120.0  # for a restarted node to respond
+_START_SECONDS = 10.0
 _PAUSE_SECONDS = 0.2
 _ROUNDING_SECONDS = 2.0  # A process's start time is known only to the second.
 
@@ -58,13 +59,17 @@ class Renewal:
 
 
 def renew(
-    home: str | Path = ".network", *, within: datetime.timedelta = SOON, notify: Callable[[str], None] = lambda _: None
+    home: str | Path = ".network",
+    *,
+    within: datetime.timedelta | None = None,
+    notify: Callable[[str], None] = lambda _: None,
 ) -> Renewal:
     """Renew the local organisations' certificates that expire soon, and restart the nodes that use them.
 
     Args:
         home: The network's directory.
-        within: Certificates are renewed if they expire within this period from now.
+        within: Certificates are renewed if they expire within this period from now. By default, that is a month, or a
+            third of a shorter lifetime.
         notify: Receives progress messages.
 
     Raises:
@@ -74,7 +79,8 @@ def renew(
         CAError: A Fabric CA rejected a request.
         NotReadyError: A restarted node did not respond in time. Calling this again completes the renewal.
     """
-    place, until = Home.at(home), datetime.datetime.now(datetime.UTC) + within
+    place = Home.at(home)
+    until = datetime.datetime.now(datetime.UTC) + (renewal_period() if within is None else within)
     plan = load(place)
     if plan.engine == "devnet":
         return Renewal((), (), ())  # Devnet's certificates last ten years.
@@ -130,6 +136,7 @@ class _Renewer:
         """Restart a CA so that it replaces its own expiring TLS certificate, without which it cannot renew others."""
         path = self._layout.node(authority.name) / TLS_CERTIFICATE
         if path.exists() and self._is_valid_long_enough(path):
+            poll_until(lambda: self._is_responding(authority), _PAUSE_SECONDS, _START_SECONDS)  # It may be starting.
             return
         path.unlink(missing_ok=True)
         self._restart(authority.name, lambda: self._is_responding(authority))
@@ -166,42 +173,64 @@ class _Renewer:
         """
         network, layout = self._network, self._layout
         plan = network.plan
-        admission = ChannelJoiner(
-            network.tools,
-            plan.consortium.channel,
-            network.home,
-            time.monotonic() + _SECONDS * (len(self._own.orderers) + 1),
-            self._supervisor.startup_error,
-        )
         for orderer in self._own.orderers:
-            if self._started_before_certificates(orderer.name, [layout.node(orderer.name)]):
+            if self._has_old_certificate(orderer.name, [layout.node(orderer.name)]):
                 self._restart(orderer.name, lambda: True)
-                admission.orderer(orderer)
+                deadline, error = time.monotonic() + _SECONDS, partial(self._startup_error, orderer.name)
+                ChannelJoiner(network.tools, plan.consortium.channel, network.home, deadline, error).orderer(orderer)
         for contract in contract_processes(plan, layout, self._served):
-            if self._started_before_certificates(contract.name, [layout.chaincode(contract.organisation) / "server"]):
+            if self._has_old_certificate(contract.name, [layout.chaincode(contract.organisation) / "server"]):
                 self._restart(contract.name, lambda: True)
-        for peer in self._own.peers:
-            trusted = layout.chaincode(peer.organisation) / "client"
-            if self._started_before_certificates(peer.name, [layout.node(peer.name), trusted]):
-                self._restart(peer.name, lambda: True)
-                readiness.wait_until_ready(network.home, plan, _SECONDS, self._supervisor.startup_error)
+        old = [
+            peer
+            for peer in self._own.peers
+            if self._has_old_certificate(
+                peer.name, [layout.node(peer.name), layout.chaincode(peer.organisation) / "client"]
+            )
+        ]
+        for number, peer in enumerate(old, 1):
+            later = {each.msp_id for each in old[number:]}
+            self._restart(peer.name, partial(self._is_endorsing, peer, later))
         for store in served_stores(plan, network.home):
             places = [layout.node(store.name), network.home.organisation(store.organisation.name)]
-            if self._started_before_certificates(store.name, places):
+            if self._has_old_certificate(store.name, places):
                 self._restart(store.name, lambda: True)
 
-    def _started_before_certificates(self, program: str, places: Iterable[Path]) -> bool:
-        running = {process.name: process for process in self._supervisor.processes() if process.state == "RUNNING"}
-        if program not in running:
+    def _has_old_certificate(self, program: str, places: Iterable[Path]) -> bool:
+        """Return whether a process may have started before its certificates were written; False if it is stopped."""
+        process = next((each for each in self._supervisor.processes() if each.name == program), None)
+        if process is None or process.state not in ("RUNNING", "STARTING", "BACKOFF"):
             return False
-        started = time.time() - running[program].uptime_s
-        made = [
-            path.stat().st_mtime
+        files = [
+            path
             for place in places
             for path in (place / "server.crt", place / "tls" / "server.crt", *place.glob("msp/signcerts/*.pem"))
             if path.exists()
         ]
-        return max(made, default=0.0) > started + _ROUNDING_SECONDS
+        started = time.time() - process.uptime_s
+        return any(path in self._renewed or path.stat().st_mtime > started + _ROUNDING_SECONDS for path in files)
+
+    def _startup_error(self, program: str) -> str:
+        """Return why one process cannot start, or "". Others may fail until their own turn, if they have expired."""
+        error = self._supervisor.startup_error()
+        return error if error.startswith(f"{program} ") else ""
+
+    def _is_endorsing(self, peer: Peer, later: Collection[str]) -> bool:
+        """Return whether this machine's organisations endorse through the gateway of a peer's organisation.
+
+        Those with the MSP IDs `later` still have their old certificates, and are not asked. Nor are other machines,
+        because their outage must not delay this renewal.
+
+        Raises:
+            NotReadyError: The peer cannot start.
+        """
+        if error := self._startup_error(peer.name):
+            raise NotReadyError(error)
+        plan = self._network.plan
+        asked = {each.msp_id for each in plan.organisations if each.msp_id not in later} | {peer.msp_id}
+        organisation = next(each for each in plan.organisations if each.msp_id == peer.msp_id)
+        without = [msp_id for msp_id in plan.consortium.msp_ids if msp_id not in asked]
+        return not readiness.endorse_with_all(self._network.home, plan.consortium, organisation, without)
 
     def _restart(self, program: str, serves: Callable[[], bool]) -> None:
         """Restart a process so that it uses its new certificate, and wait until it serves requests again."""

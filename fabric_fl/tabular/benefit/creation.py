@@ -116,7 +116,9 @@ def ensure_task(
             if refusal.code != "FL-CONFLICT" or existing is None:
                 raise
     record = existing.to_json()
-    if any(record.get(field) != spec.get(field) for field in agreed):
+    # Any member can create the task first. Without masks, or with smaller groups, it would reveal each one's totals.
+    groups, wanted_groups = ((each.get("masking") or {}).get("groups") for each in (record, spec))
+    if groups != wanted_groups or any(record.get(field) != spec.get(field) for field in agreed):
         raise LedgerRefused(
             "FL-CONFLICT",
             f"{name} does not match the task before it: {existing.sponsor} created it with other settings",

@@ -10,6 +10,7 @@ COPY docs docs
 COPY fabric_fl fabric_fl
 COPY hlf hlf
 COPY deploy/wheel_files.py deploy/wheel_files.py
+COPY deploy/prometheus deploy/prometheus
 # Every library is the one of uv.lock, by its hash. EXTRAS="--extra s3" leaves TensorFlow out, which is most of the image.
 ARG EXTRAS="--extra tff --extra web --extra s3"
 RUN UV_PROJECT_ENVIRONMENT=/opt/fabric-fl uv sync --frozen --no-dev --no-editable --compile-bytecode $EXTRAS

@@ -1,4 +1,4 @@
-"""Add the files that only the wheel has: the manual, and stubs for what editors cannot see without running Python.
+"""Add the files that only the wheel has: the manual, Prometheus's files, and stubs for what editors cannot see.
 
 The stubs have the earlier paths of modules, which each package's `_moved.py` lists, and the fields of `create_task`.
 """
@@ -34,6 +34,12 @@ def with_task_fields(method: Callable[..., Task]) -> _CreateTask: ...
 def manual(root: Path) -> dict[str, str]:
     """Return the text of each page by its path in the wheel."""
     return {f"fabric_fl/{page.relative_to(root)}": page.read_text("utf-8") for page in (root / "docs").rglob("*.md")}
+
+
+def prometheus_files(root: Path) -> dict[str, str]:
+    """Return the text of the scrape file and of the alarm rules, by their paths in the wheel."""
+    files = (root / "deploy" / "prometheus").glob("*.yml")
+    return {f"fabric_fl/prometheus/{file.name}": file.read_text("utf-8") for file in files}
 
 
 def old_names(root: Path) -> dict[str, str]:
@@ -97,7 +103,8 @@ class WheelFiles(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's o
             return
         self._folder = Path(tempfile.mkdtemp())
         root = Path(self.root)
-        for number, (path, text) in enumerate((manual(root) | old_names(root) | task_keywords(root)).items()):
+        texts = manual(root) | prometheus_files(root) | old_names(root) | task_keywords(root)
+        for number, (path, text) in enumerate(texts.items()):
             file = self._folder / str(number)
             file.write_text(text, "utf-8")
             build_data["force_include"][str(file)] = path

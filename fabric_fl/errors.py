@@ -8,6 +8,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── ApprovalError                    an approval cannot be requested, given or withdrawn
     ├── ApprovalMissing                  the task needs an approval, or was declined
     ├── ApprovalsUnavailableError        the code that checks approvals cannot be loaded
+    ├── AssignmentsError                 assignments.yaml is not valid
     ├── BlobError                        a blob whose content is invalid
     ├── BlobStoreError                   a store failed
     │   ├── BlobCorruptError             it has other bytes under the digest
@@ -54,7 +55,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   ├── TrainerError                 a method of the trainer returned what cannot be used
     │   └── TrainingError                training diverged
     ├── LedgerFormatError                the contract's answer is of a newer version
-    ├── ListeningError                   the web interface cannot listen at that address
+    ├── ListeningError                   the web interface or the monitoring port cannot listen at that address
     ├── LoginError                       a log-in to the web interface failed
     ├── LedgerRefused                    the contract refused, with its own code
     ├── MaskingError                     an update cannot be masked, and is not sent

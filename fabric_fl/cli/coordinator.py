@@ -37,7 +37,6 @@ _PORT = 8686
 _UNIT = "fabric-fl-page"
 _UNIT_FAILED = "FL-COORDINATOR-UNIT"
 """A path contains a line break, which a systemd unit cannot hold."""
-_FOLLOW_S = 10.0  # seconds between checks for members that have joined or left
 _EXTRA = ("fastapi", "itsdangerous", "jinja2", "prometheus_client")
 
 
@@ -100,6 +99,7 @@ def serve(
     from fabric_fl.cli.support.icon import remember_address
     from fabric_fl.cli.support.web_backend import ConnectedOrganisation
     from fabric_fl.ledger.mirror import Mirror
+    from fabric_fl.listening import SERVER_FOLDER
     from fabric_fl.web.app import create_app
     from fabric_fl.web.auth.sessions import Authenticator
     from fabric_fl.web.server import listen
@@ -116,7 +116,7 @@ def serve(
     settings = loaded.participant
     listening = listen(host, port, certificate, key, public_host, loaded.folder)
     caller = Caller.from_creator(loaded.identity.serialize())
-    folder = loaded.folder / "coordinator"
+    folder = loaded.folder / SERVER_FOLDER
     with open_session(profile) as session:
         health = _health(home or loaded.folder.parent)
         here = str(loaded.folder.absolute()) if listening.rules.allows_local_reading else ""
@@ -135,7 +135,9 @@ def serve(
             members=members,
         )
         if sign and members is not None:
-            threading.Thread(target=_follow_membership_changes, args=(members,), name="members", daemon=True).start()
+            from fabric_fl.network.site.following import start_following
+
+            start_following(profile, home or loaded.folder.parent)
         workspace = Workspace(loaded.folder)
         participating = JobServices(workspace, settings)
         participating.tables.delete_broken()
@@ -249,11 +251,6 @@ def _membership_manager(profile: Path, session: Session, home: Path) -> Members 
     from fabric_fl.network.membership.members import Members
 
     return Members(profile, session.ledger, home, notify=logger.info)
-
-
-def _follow_membership_changes(members: Members) -> None:
-    for _ in members.keep_following(logger.info, _FOLLOW_S, continue_on_error=True):
-        pass
 
 
 def _health(home: Path) -> Callable[[], Sequence[Finding]] | None:

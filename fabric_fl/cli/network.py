@@ -20,6 +20,7 @@ from pathlib import Path
 import click
 
 from fabric_fl import network as networks
+from fabric_fl.cli.service.network import service
 from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, aligned, with_output
@@ -284,17 +285,7 @@ def restart(name: str, home: Path, out: Output) -> None:
     out.text(f"{name} was started again.", {"home": str(home), "restarted": name})
 
 
-@network.command()
-@home_or_profile
-@with_output
-def service(home: Path, out: Output) -> None:
-    """Write a unit for systemd, which starts the network with the machine."""
-    from fabric_fl.network.systemd import UNIT, write_unit
-
-    unit = write_unit(home)
-    install = [f"sudo cp {shlex.quote(shown(unit))} /etc/systemd/system/", f"sudo systemctl enable --now {UNIT}"]
-    lines = [f"The unit is {shown(unit)}. These commands start the network after each reboot:"]
-    out.text("\n".join([*lines, *(f"  {command}" for command in install)]), {"unit": str(unit), "install": install})
+network.add_command(service)
 
 
 @network.command()

@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -22,6 +23,7 @@ from fabric_fl._command_text import command_line
 from fabric_fl._waivers import NOISY_MODEL, REVEALED_UPDATE
 from fabric_fl.cli.data import with_corrections, with_reading
 from fabric_fl.cli.participant_profile import COMMANDS
+from fabric_fl.cli.service.participant import prometheus, serve
 from fabric_fl.cli.support.accept_option import with_accept
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.files import require_files
@@ -50,7 +52,7 @@ _NO_TASK = "Check its ID; `fabric-fl task list` shows the tasks. With --wait, th
 @click.group(
     cls=Group,
     headings={
-        "Take part": ("register", "run", "list", "update"),
+        "Take part": ("register", "run", "serve", "prometheus", "list", "update"),
         "Data and privacy": ("declare", "declarations", "revoke", "privacy"),
         "Pause or leave": ("suspend", "reinstate", "withdraw"),
     },
@@ -59,7 +61,7 @@ def participant() -> None:
     """Register your organisation, declare data, and take part in tasks."""
 
 
-for _command in COMMANDS:
+for _command in (*COMMANDS, serve, prometheus):
     participant.add_command(_command)
 
 
@@ -141,6 +143,10 @@ def register(name: str, description: str, contact: str | None, profile: Path, ou
     help="Wait if TASK does not exist yet, or if another job of your organisation is taking part.",
 )
 @click.option("--without-noise", is_flag=True, help="Train without noise although there is a privacy budget.")
+@click.option("--without-data", is_flag=True, help="Only validate: give no scores, because there are no records.")
+@click.option(
+    "--approved-only", is_flag=True, help="Require an approval of these data, even if approvals are optional."
+)
 @click.option(
     "--reading",
     "reading_file",
@@ -165,6 +171,8 @@ def run(
     masked_only: bool,
     accept: tuple[str, ...],
     without_noise: bool,
+    without_data: bool,
+    approved_only: bool,
     reading_file: Path | None,
     reading: ReadingOptions,
     profile: Path,
@@ -181,7 +189,7 @@ def run(
     from fabric_fl.workspace.folder import Workspace
     from hlf.profile import ConnectionProfile
 
-    if sum(source is not None for source in (data, log, devices)) > 1:
+    if sum(source is not None for source in (data, log, devices)) + without_data > 1:
         raise click.UsageError(_SOURCES)
     reading = with_confirmed(reading, data, task, profile) if reading_file is None else reading_in(reading_file)
     file, held_out = data or log, share_or_file(holdout)
@@ -192,7 +200,7 @@ def run(
         raise click.UsageError("Devices keep their data: --holdout is a file of your own.")
     require_files(file, held_out if isinstance(held_out, Path) else None)
     loaded = ConnectionProfile.load(profile)
-    settings = loaded.participant
+    settings = replace(loaded.participant, approval=True) if approved_only else loaded.participant
     words = () if own is None else tuple(own.options())
     part = RunInputs(settings, file, held_out, reading, log is not None, words)
     lines = LiveLines(sys.stderr)
@@ -226,7 +234,8 @@ def run(
             return resources.enter_context(me), permission
 
         kind = _wait_for_model_kind(task, profile, wait=wait)  # None while only the counting task exists
-        if own is None and devices is None and kind not in CROSSED:  # A linked analysis may have a helper without data.
+        # A linked analysis may have a helper without data.
+        if own is None and devices is None and not without_data and kind not in CROSSED:
             raise click.UsageError(_SOURCES)
         me, permission = join(kind or COUNTS)
         _ask_about_spending(me, task)

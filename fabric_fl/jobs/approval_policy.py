@@ -12,6 +12,7 @@ from typing import Any
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.plugins import import_object
+from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import Task
 
 APPROVALS_FOLDER = Path("desk", "approvals")
@@ -23,6 +24,19 @@ class ApprovalsUnavailableError(FabricFLError):
 
     code = "FL-APPROVAL-UNAVAILABLE"
     remedy = "Install fabric-fl again, with all its modules. Nothing was sent."
+
+
+@dataclass(frozen=True)
+class Approval:
+    """An approver's consent to a task.
+
+    Attributes:
+        digest: The digest of the request that was approved.
+        reverses_refusal: Whether an approver had declined the task before.
+    """
+
+    digest: str
+    reverses_refusal: bool
 
 
 @dataclass(frozen=True)
@@ -50,8 +64,22 @@ class ApprovalPolicy:
         Raises:
             ApprovalMissing: An approver has declined. The message names the approver and the reason.
         """
-        if self.profile is not None and (self.profile / APPROVALS_FOLDER / question).exists():
+        if self._has_request(question):
             _import_approval_function("require_no_refusal")(self.profile, question)
+
+    def approved_at(self, question: str) -> str:
+        """Return the time in UTC of the latest decision about a main task if it is an approval; otherwise ""."""
+        return _import_approval_function("approved_at")(self.profile, question) if self._has_request(question) else ""
+
+    def approval_for(self, task: Task) -> Approval | None:
+        """Return the approval of this very task, for whichever data; None if there is none, or it is withdrawn."""
+        if not self._has_request(name_of(task)):
+            return None
+        found = _import_approval_function("task_approval")(self.profile, task)
+        return None if found is None else Approval(*found)
+
+    def _has_request(self, question: str) -> bool:
+        return self.profile is not None and (self.profile / APPROVALS_FOLDER / question).exists()
 
     def digest_for(self, task: Task, table: Any, given: str | None, notify: Callable[[str], None]) -> str | None:
         """Return the digest of the task description that this organisation's staff approved; None without an approval.

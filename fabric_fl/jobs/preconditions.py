@@ -12,7 +12,7 @@ from fabric_fl.jobs.context import JobContext, OrganisationContext
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import runs_own_code
-from fabric_fl.ledger import LedgerRefused
+from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.newer_tasks import require_understood
 from fabric_fl.tasks.taskgroup import BENEFIT, has_rounded_counts, name_of
 from fl_chaincode.records import WITHDRAWN, Task
@@ -74,12 +74,16 @@ def _require_role(member: OrganisationContext, task: Task) -> None:
         )
     if member.msp_id in task.trainers and task.purpose is not None:
         _warn_undeclared(member, task.purpose)
-    if member.msp_id in (*task.trainers, *task.validators):
-        return
-    electorate = member.ledger.electorate(task.id)
-    elected = {*electorate.validators, *(validator for vote in electorate.votes for validator in vote.validators)}
-    if member.msp_id not in elected:
+    if not is_named(member.ledger, task, member.msp_id):
         raise NotNamedError(f"the task {task.id} names {member.msp_id} neither as trainer nor as validator")
+
+
+def is_named(ledger: FLLedger, task: Task, msp_id: str) -> bool:
+    """Return whether an organisation is a task's trainer, or its present, elected or proposed validator."""
+    if msp_id in (*task.trainers, *task.validators):
+        return True
+    electorate = ledger.electorate(task.id)
+    return msp_id in electorate.validators or any(msp_id in vote.validators for vote in electorate.votes)
 
 
 def _check_public_seed(context: JobContext) -> None:

@@ -18,6 +18,7 @@ from fabric_fl.network import orphans
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NoNetworkError
 from fabric_fl.network.program import ProcessStatus, Program, program_environment
+from fabric_fl.network.site.programs import ServiceSettings, service_programs
 from hlf.osutil.polling import poll_until
 
 STOP_SECONDS = 10  # between SIGTERM and SIGKILL
@@ -28,6 +29,7 @@ _START_SECONDS = 10.0
 # longer. So a program also counts as failing once it has been started this many times.
 _STARTS = 3
 _CONNECTION_ERRORS = (OSError, http.client.HTTPException, xmlrpc.client.ProtocolError)
+_SERVICE_HEADING = "\n; the programs of `fabric-fl network service`\n"
 
 
 class Supervisor:
@@ -208,7 +210,28 @@ def render(home: Home, programs: Sequence[Program]) -> str:
             **{"supervisor.rpcinterface_factory": "supervisor.rpcinterface:make_main_rpcinterface"},
         ),
     ]
-    return "\n".join([*sections, *map(_program_section, programs)])
+    return with_service(home, "\n".join([*sections, *map(_program_section, programs)]))
+
+
+def with_service(home: Home, text: str) -> str:
+    """Return the text of a supervisord.conf with the programs that `network service` has asked for at its end.
+
+    One of the network's own processes keeps these sections as they are. If the standing participant changed its own
+    section while it follows a change of membership, it would be stopped before it could start anything again.
+    """
+    settings, nodes = ServiceSettings.load(home), text.partition(_SERVICE_HEADING)[0]
+    if orphans.mark(home).items() <= os.environ.items() and home.supervisor_config.exists():
+        return "".join((nodes, *home.supervisor_config.read_text().partition(_SERVICE_HEADING)[1:]))
+    return nodes if settings is None else nodes + service_sections(home, settings)
+
+
+def service_sections(home: Home, settings: ServiceSettings) -> str:
+    """Return the sections of supervisord.conf that run the standing participants and the renewal.
+
+    Raises:
+        ValueError: supervisord cannot read one of the settings.
+    """
+    return _SERVICE_HEADING + "\n".join(map(_program_section, service_programs(home, settings)))
 
 
 def _program_section(program: Program) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import cached_property
 
+from fabric_fl.jobs.supervisor import NEEDS_PERSON, JobStore
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.retraction import Validities
@@ -13,7 +14,6 @@ from fabric_fl.web.queries.questions import QuestionLine, question_line
 from fabric_fl.web.results import Results
 from fabric_fl.workspace.approvals import Approvals
 from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.job_supervisor import NEEDS_PERSON, JobStore
 from fl_chaincode.caller import Caller
 
 

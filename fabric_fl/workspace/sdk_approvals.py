@@ -15,7 +15,7 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.tabular.local_table import OwnTable
 from fabric_fl.tasks.taskgroup import BENEFIT, name_of
 from fabric_fl.workspace.approval_requests import ApprovalCheck, RunInputs
-from fabric_fl.workspace.approvals import ApprovalMissing, Approvals
+from fabric_fl.workspace.approvals import REFUSED, ApprovalMissing, Approvals
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import UserStore
 from fl_chaincode.records import Task
@@ -27,6 +27,21 @@ _WHO = "A Python program"
 def require_no_refusal(profile: Path, question: str) -> None:
     """Raise `ApprovalMissing` if an approver has declined the task named `question`, or withdrawn its approval."""
     Approvals(Workspace(profile)).require_no_refusal(question)
+
+
+def approved_at(profile: Path, question: str) -> str:
+    """Return the time in UTC of the latest decision about the task named `question` if it is an approval; else ""."""
+    approval = Approvals(Workspace(profile)).current_approval(question)
+    return "" if approval is None else approval.at
+
+
+def task_approval(profile: Path, task: Task) -> tuple[str, bool] | None:
+    """Return the digest of the approval of this very task, and whether it reverses a refusal; None without one."""
+    approvals, name = Approvals(Workspace(profile)), name_of(task)
+    consent = approvals.consent(name, is_needed=True, is_covered=lambda each: each.asked.is_about(task))
+    if not consent.allows or consent.decision is None:
+        return None
+    return consent.decision.asked.digest, any(each.what == REFUSED for each in approvals.decisions(name))
 
 
 def approval_of(

@@ -161,6 +161,12 @@ def test_an_installation_has_the_manual(base, tmp_path):
     assert printed == next((ROOT / "docs").rglob("glossary.md")).read_text()
 
 
+def test_the_wheel_has_the_files_for_prometheus(wheels):
+    names = zipfile.ZipFile(wheels[0]).namelist()
+
+    assert {"fabric_fl/prometheus/prometheus.yml", "fabric_fl/prometheus/fabric-fl.rules.yml"} <= set(names)
+
+
 def test_an_editor_finds_the_keywords_of_create_task_in_the_wheel(wheels):
     from fabric_fl import Participant
 

@@ -17,10 +17,9 @@ from waiting import wait_for
 
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import count_data, create_task, read_task_file
+from fabric_fl.jobs.supervisor import DONE, RUNNING, JobStore
 from fabric_fl.testing import Network
 from fabric_fl.web.auth.login_client import log_in
-from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.job_supervisor import DONE, RUNNING, JobStore
 from hlf.profile import ConnectionProfile
 
 pytestmark = [needs_chromium, pytest.mark.timeout(1500)]
@@ -63,7 +62,7 @@ class House:
         self.folder = network.organization(f"org{number + 1}")
         settings = ConnectionProfile.load(self.folder)
         self.identity = settings.identity
-        self.parts = JobStore(Workspace(settings.folder), settings.participant.private)
+        self.parts = JobStore(settings.folder, settings.participant.private)
         self.started = None
 
     def boot(self):

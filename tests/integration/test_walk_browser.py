@@ -18,11 +18,10 @@ from browser import browser, needs_chromium, tab_to, unnamed_fields
 from coordinator_command import serving
 from studies import lifelines
 
+from fabric_fl.jobs.supervisor import JobStore
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.web.auth.login_client import log_in
-from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.job_supervisor import JobStore
 from hlf.profile import ConnectionProfile
 
 pytestmark = [needs_chromium, pytest.mark.timeout(1800)]
@@ -92,7 +91,7 @@ class Person:
 
 def stop_jobs(profile):
     """End the jobs that a web interface has started, which would outlive it."""
-    parts = JobStore(Workspace(profile), ConnectionProfile.load(profile).participant.private)
+    parts = JobStore(profile, ConnectionProfile.load(profile).participant.private)
     for wish in parts.desired_jobs():
         parts.end(wish.task)
 

@@ -37,6 +37,7 @@ FORBIDDEN = {
     "data": ABOVE | {"aggregation", "blobs", "learning", "ledger", "scoring"},
 }
 SHARED = "fabric_fl.tasks.taskgroup."  # names the tasks of a question, and imports only the contract
+ALLOWED = {"web": "fabric_fl.jobs.supervisor."}  # starts jobs as separate processes, and runs none itself
 WITHOUT_FABRIC = ("aggregation", "blobs", "data", "reporting", "learning", "scoring", "tasks")
 REGISTRY = ROOT / "fabric_fl/learning/registry.py"
 PLUG_POINTS = {REGISTRY, ROOT / "fabric_fl/jobs/approval_policy.py"}
@@ -91,8 +92,9 @@ def parts(imported: Iterable[str], package: str) -> set[str]:
 @pytest.mark.text
 @pytest.mark.parametrize("part", sorted(FORBIDDEN))
 def test_package_imports_nothing_from_higher_layers(part: str) -> None:
+    allowed = (SHARED, ALLOWED.get(part, SHARED))
     imported = parts(
-        (name for source, name in imports() if source == part and not name.startswith(SHARED)), "fabric_fl"
+        (name for source, name in imports() if source == part and not name.startswith(allowed)), "fabric_fl"
     )
 
     assert imported  # the graph was read

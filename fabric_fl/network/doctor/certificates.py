@@ -56,7 +56,10 @@ def _folders_in_use(home: Home) -> list[Path]:
     folders = [home.organisation(member.name) for member in plan.members]
     for authority in local_topology(plan, topology).authorities:
         identities = local_enrolments(authority, plan, topology, home)
-        folders += [layout.node(authority.name), *(path for each in identities for path in (each.msp, each.tls) if path)]
+        folders += [
+            layout.node(authority.name),
+            *(path for each in identities for path in (each.msp, each.tls) if path),
+        ]
     return folders
 
 

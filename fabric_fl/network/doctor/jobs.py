@@ -18,26 +18,31 @@ if TYPE_CHECKING:
 
 def problems(home: Home, plan: Plan) -> list[Finding]:
     """Return findings about stopped training jobs and stuck tasks of the organisations on this machine."""
-    from fabric_fl.ledger import FLLedger
-    from hlf.gateway import connect
+    found = (finding for member in plan.members for finding in problems_in(home.organisation(member.name)))
+    findings: dict[str, Finding] = {}
+    for finding in found:
+        findings.setdefault(finding.problem, finding)
+    return list(findings.values())
+
+
+def problems_in(folder: Path) -> list[Finding]:
+    """Return findings about the jobs and tasks of the organisation with this profile folder."""
+    from fabric_fl.jobs.standing.connection import open_ledger
     from hlf.profile import ConnectionProfile
 
-    findings: dict[str, Finding] = {}
-    for organisation in plan.members:
-        folder = home.organisation(organisation.name)
-        with suppress(FabricFLError, OSError):  # other checks report a missing profile and a peer that is down
-            profile = ConnectionProfile.load(folder)
-            with connect(profile) as gateway:
-                ledger = FLLedger.on(gateway.network(plan.consortium.channel), plan.consortium.chaincode, patience=0)
-                for finding in problems_of(ledger, profile.msp_id, folder, profile.participant.private):
-                    findings.setdefault(finding.problem, finding)
-    return list(findings.values())
+    findings: list[Finding] = []
+    with suppress(FabricFLError, OSError):  # other checks report a missing profile and a peer that is down
+        profile = ConnectionProfile.load(folder)
+        with open_ledger(profile, patience=0) as ledger:
+            findings += problems_of(ledger, profile.msp_id, folder, profile.participant.private)
+    return findings
 
 
 def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> Iterator[Finding]:
     """Yield a diagnostic finding for each running task that cannot continue, or whose local job process has exited.
 
-    Only tasks that the organisation created, trains or validates are checked.
+    Only tasks that the organisation created, trains or validates are checked. The problems of a running
+    `participant serve` are included.
 
     Args:
         ledger: The organisation's ledger client.
@@ -49,12 +54,15 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
     from fabric_fl._command_text import command_line
     from fabric_fl.jobs.exit_status import read_exit_status
     from fabric_fl.jobs.lock import is_job_running
+    from fabric_fl.jobs.standing.status import current_status
     from fabric_fl.ledger.waiting import declined, stopped, who_left
     from fabric_fl.tasks.taskgroup import follows_result, name_of
     from fl_chaincode.records import RUNNING, Head
 
     if msp_id in who_left(ledger):
         return
+    standing = current_status(private)
+    yield from (Finding(*problem) for problem in standing.problems)
     todo = f"`{command_line('todo', '--profile', shown(folder))}`"
     for head in [head for head in ledger.records(Head) if head.status == RUNNING]:
         status = ledger.status(head.task)
@@ -64,6 +72,8 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
             continue
         if (stop := stopped(ledger, status)) is not None:
             yield Finding(f"{name} {stop}", f"{todo} shows how its creator can continue or cancel it.")
+        elif task.id in standing.tasks:  # `participant serve` restarts this job, and has reported any failure.
+            continue
         elif is_job_running(private, task.id) is False and msp_id not in declined(ledger, status):
             problem = f"the job of {msp_id} has ended, but {name} is still running"
             last = read_exit_status(private, task.id)

@@ -12,8 +12,8 @@ from starlette.requests import Request, cookie_parser
 from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fabric_fl.web.auth.local_user import is_forwarded, is_own_connection, user_of
 from fabric_fl.web.auth.sessions import Authenticator, Person
+from hlf.osutil.local_user import host_name, is_own_request, user_of
 
 _SAFE_METHODS = ("GET", "HEAD")
 _STATIC = "/static/"
@@ -31,8 +31,6 @@ _WITHOUT_SESSION = (
     "/login/invited",
 )
 _METRICS = "/metrics"
-LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
-"""Host names that refer to this machine."""
 _STRANGERS = "`fabric-fl login URL` opens the page. Behind a proxy, start it with `--public-host NAME`."
 _HOST_REMEDY = (
     "Use a name from its TLS certificate. For any other name, start it with `--public-host NAME`, "
@@ -168,13 +166,9 @@ class SecurityMiddleware:
         """
         if scope["path"] == _METRICS and self._authenticator.is_metrics_token(token):
             return True
-        if (
-            not self._rules.allows_local_reading
-            or is_forwarded(headers)
-            or host_name(headers.get("host", "")) not in LOOPBACK
-        ):
+        if not self._rules.allows_local_reading:
             return False
-        return await run_in_threadpool(is_own_connection, scope.get("client"), scope.get("server"), self._rules.owner)
+        return await run_in_threadpool(is_own_request, scope, headers, self._rules.owner)
 
     def _check_host_origin_and_login(self, scope: Scope, headers: Headers, is_welcome: bool) -> Response | None:
         """Return the response that rejects a wrong host, a cross-site write or a missing log-in; otherwise None."""
@@ -244,12 +238,6 @@ def local_user(scope: Scope, rules: AccessRules) -> int | None:
     """
     client, server = scope.get("client"), scope.get("server")
     return user_of(client, server) if rules.allows_local_reading and client and server else None
-
-
-def host_name(host: str) -> str:
-    """Return a Host header's name without its port, in lower case."""
-    name, colon, port = host.rpartition(":")
-    return (name if colon and port.isdigit() else host).lower().rstrip(".")
 
 
 def form(body: bytes) -> Mapping[str, str]:

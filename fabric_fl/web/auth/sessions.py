@@ -22,6 +22,7 @@ from typing import Any
 from itsdangerous import BadData, Signer, URLSafeTimedSerializer
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.listening import metrics_token
 from fabric_fl.web.auth import passkeys
 from fabric_fl.web.auth.login_client import LoginError, signed_bytes
 from fabric_fl.web.state import CopyMissing
@@ -32,7 +33,7 @@ from hlf.msp import Identity, MSPManager
 from hlf.osutil.atomic_write import read_or_create_secret
 
 SESSION_SECONDS = 4 * 3600
-METRICS_TOKEN = "metrics.token"  # noqa: S105 -- a file's name
+
 _CHALLENGE_SECONDS = 60
 _PASSKEY_SECONDS = 600
 """Browsers allow five minutes to find and unlock a device, and some take that as a hint only."""
@@ -88,9 +89,7 @@ class Authenticator:
         self._msps = msps
         key.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         secret = read_or_create_secret(key, lambda: secrets.token_bytes(_KEY_BYTES))
-        self._metrics_token = read_or_create_secret(
-            key.with_name(METRICS_TOKEN), lambda: secrets.token_urlsafe(_KEY_BYTES).encode()
-        )
+        self._metrics_token = metrics_token(key.parent)
         self._sessions = URLSafeTimedSerializer(secret, salt=f"session of {organisation}")
         self._ended = EndedSessions(key.with_name("ended"), SESSION_SECONDS)
         self._forms = Signer(secret, salt="form")
@@ -302,7 +301,7 @@ class Authenticator:
 
     def is_metrics_token(self, token: str) -> bool:
         """Return whether this is the bearer token for /metrics, which the server read from `metrics.token` at start."""
-        return bool(token) and secrets.compare_digest(token.encode(), self._metrics_token.strip())
+        return bool(token) and secrets.compare_digest(token.encode(), self._metrics_token)
 
     def _validate_identity(self, identity: Identity) -> None:
         if identity.msp_id != self.organisation:

@@ -10,6 +10,7 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.analyses.text.headline import Headline
+from fabric_fl.jobs.supervisor import JobStore
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.nextstep import Step
@@ -34,7 +35,6 @@ from fabric_fl.workspace import approvals
 from fabric_fl.workspace.approvals import Approvals, Decision
 from fabric_fl.workspace.drafts import Draft, Drafts
 from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.job_supervisor import JobStore
 from fabric_fl.workspace.users import ADMINISTRATOR, ANALYST, APPROVER, Actor, UserStore
 from fl_chaincode.records import RUNNING, Head, Participant, Task
 

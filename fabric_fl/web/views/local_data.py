@@ -9,6 +9,7 @@ from starlette.requests import Request
 from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.supervisor import JobStore
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import StatementLine, likelihood_factor, meaning, statement
 from fabric_fl.reporting.disclosure_log import CALLS, Disclosure, Span, disclosures
@@ -22,7 +23,6 @@ from fabric_fl.workspace import actions
 from fabric_fl.workspace.actions import ActionResult
 from fabric_fl.workspace.drafts import Drafts
 from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.job_supervisor import JobStore
 from fabric_fl.workspace.table_store import StoredTable, TableStore
 from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, DATA_MANAGER, READER, ROLES
 from fl_chaincode.codec import Record

@@ -26,6 +26,7 @@ from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.mapping.preview import ColumnMapping, TablePreview
 from fabric_fl.data.mapping.replies import apply_preview_replies
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.supervisor import DONE, NEEDS_PERSON, WAITING, JobError, JobState, JobStore, JobSupervisor
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.ledger.waiting import missing
@@ -53,7 +54,6 @@ from fabric_fl.workspace.approvals import is_approval_required as approval_neede
 from fabric_fl.workspace.drafts import Drafts
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.isolated import run_in_subprocess, seconds_for
-from fabric_fl.workspace.job_supervisor import DONE, NEEDS_PERSON, WAITING, JobError, JobState, JobStore, JobSupervisor
 from fabric_fl.workspace.matching import own_schema, preview_table
 from fabric_fl.workspace.saved_mappings import ChoiceStore, TableChoice
 from fabric_fl.workspace.table_store import FileRefused, StoredTable, TableStore
@@ -87,8 +87,8 @@ class JobServices:
         self.settings = replace(settings, stores={}, store_options={})  # processes that read tables get no credentials
         self.choices = ChoiceStore(workspace)
         self.tables = TableStore(workspace)
-        self.jobs = JobStore(workspace, settings.private)
-        self.supervisor = JobSupervisor(self.jobs, self.tables)
+        self.jobs = JobStore(workspace.profile, settings.private)
+        self.supervisor = JobSupervisor(self.jobs, self.tables.delete)
         self.approvals = Approvals(workspace)
 
     @property

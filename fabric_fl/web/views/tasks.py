@@ -8,6 +8,7 @@ from dataclasses import replace
 from starlette.requests import Request
 from starlette.routing import Route
 
+from fabric_fl.jobs.supervisor import JobStore
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.auth.middleware import AccessRules
@@ -25,7 +26,6 @@ from fabric_fl.web.views.task_details import RoundsPage, rounds_page
 from fabric_fl.web.views.training import TrainingPage, training_page
 from fabric_fl.web.views.training_list import training_list_page
 from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.job_supervisor import JobStore
 
 QuestionPage = SentPage | AnswerPage | InvalidPage | TrainingPage | RoundsPage
 

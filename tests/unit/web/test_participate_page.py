@@ -17,11 +17,11 @@ from served_pages import ATTRIBUTES, ServedPages
 from fabric_fl.cli.support.saved_data_args import reading_in
 from fabric_fl.jobs.exit_status import recording_exit_status
 from fabric_fl.jobs.lock import job_lock
+from fabric_fl.jobs.supervisor import NEEDS_PERSON, WAITING
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
 from fabric_fl.workspace.approvals import ON_PAPER, ApprovalMissing
 from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.job_supervisor import NEEDS_PERSON, WAITING
 from fl_chaincode.records import Decline
 from hlf.devnet.identity import Organization
 

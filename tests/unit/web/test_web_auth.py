@@ -20,7 +20,6 @@ from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.ledger.mirror import MirrorProgress, Snapshot
 from fabric_fl.web import sse
-from fabric_fl.web.auth import local_user as peer_module
 from fabric_fl.web.auth import sessions
 from fabric_fl.web.auth.login_client import LoginError, signed_bytes
 from fabric_fl.web.server import ListeningError, listen
@@ -30,6 +29,7 @@ from hlf.certificates import certificate_pem
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity
 from hlf.msp import MSPManager
+from hlf.osutil import local_user as peer_module
 
 ORG1 = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
 ORG2 = Organization.create("org2", "Org2MSP", client_attributes=ATTRIBUTES)

@@ -14,8 +14,7 @@ import pytest
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.exit_status import read_exit_status, recording_exit_status
 from fabric_fl.jobs.lock import job_lock
-from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.job_supervisor import (
+from fabric_fl.jobs.supervisor import (
     DONE,
     NEEDS_PERSON,
     RUNNING,
@@ -25,6 +24,7 @@ from fabric_fl.workspace.job_supervisor import (
     JobSupervisor,
     _outliving,
 )
+from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.table_store import TableStore
 
 # takes part until it is told by a file how to end, as `participant run` does with lock and last word
@@ -51,13 +51,13 @@ class House:
         self.private = folder / "private"
         self.private.mkdir(exist_ok=True)
         self.desk = Workspace(folder)
-        self.parts, self.files = JobStore(self.desk, self.private), TableStore(self.desk)
+        self.parts, self.files = JobStore(folder, self.private), TableStore(self.desk)
         self.now = 0.0
         self.keeper = self.page()
 
     def page(self):
         command = (sys.executable, "-c", PARTICIPANT, str(self.private))
-        return JobSupervisor(self.parts, self.files, command, lambda: self.now)
+        return JobSupervisor(self.parts, self.files.delete, command, lambda: self.now)
 
     @property
     def starts(self):
@@ -145,10 +145,11 @@ def test_job_outlives_the_web_interface_and_is_not_started_again_by_the_next_one
     program = (
         "import sys, pathlib; from fabric_fl.workspace.folder import Workspace;"
         "from fabric_fl.workspace.table_store import TableStore;"
-        "from fabric_fl.workspace.job_supervisor import JobStore, JobSupervisor;"
+        "from fabric_fl.jobs.supervisor import JobStore, JobSupervisor;"
         "folder = pathlib.Path(sys.argv[1]); workspace = Workspace(folder);"
-        "jobs = JobStore(workspace, folder / 'private');"
-        "JobSupervisor(jobs, TableStore(workspace), (sys.executable, '-c', sys.argv[2], str(folder / 'private')))"
+        "jobs = JobStore(folder, folder / 'private');"
+        "JobSupervisor(jobs, TableStore(workspace).delete,"
+        " (sys.executable, '-c', sys.argv[2], str(folder / 'private')))"
         ".reconcile()"
     )
     subprocess.run([sys.executable, "-c", program, str(house.desk.profile), PARTICIPANT], check=True)

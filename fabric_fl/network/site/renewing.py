@@ -1,6 +1,6 @@
 """Renew a site's certificates whenever they are due.
 
-`python -m fabric_fl.network.service.renewing` is the program `renewal` of the service, in the network's directory.
+`python -m fabric_fl.network.site.renewing` is the program `renewal` of the service, in the network's directory.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from fabric_fl.network.doctor.certificates import expiring
 from fabric_fl.network.fabric.caconfig import renewal_period
 from fabric_fl.network.fabric.renewal import renew
 
-logger = logging.getLogger("fabric_fl.network.service.renewing")
+logger = logging.getLogger("fabric_fl.network.site.renewing")
 
 _LONGEST_PAUSE = datetime.timedelta(hours=1)
 _CHECKS = 20  # in a short renewal period

@@ -3,6 +3,8 @@
 Each desired job is a file in `desk/parts`, and a running job holds its task's lock (`jobs/lock.py`). The supervisor
 starts every desired job whose lock is free, as a process that outlives the web server. It never disturbs a process that
 holds the lock, so two web servers of one organisation, and jobs from the command line, can run side by side.
+
+The standing participant (`jobs/standing`) restarts its jobs with the same `Backoff`, and leaves these jobs alone.
 """
 
 from __future__ import annotations
@@ -25,16 +27,17 @@ from pathlib import Path
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.exit_status import ExitStatus, clear_exit_status, read_exit_status
 from fabric_fl.jobs.lock import LockOwner, is_job_running, running_job
-from fabric_fl.workspace.approvals import Approvals
-from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.table_store import TableStore
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
 
-_TASK = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
+JOBS_FOLDER = Path("desk", "parts")
+"""The folder of the desired jobs and their logs, relative to the organisation's folder."""
+RUN_COMMAND = (sys.executable, "-m", "fabric_fl.cli", "participant", "run")
+TASK_ID = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
 _POLL_S = 10.0
 _FIRST_DELAY_S, _MAX_DELAY_S = 5.0, 300.0
 """The first and the longest delay before a job is restarted, in seconds (exponential backoff)."""
@@ -103,12 +106,13 @@ class JobStore:
     """Stores which `participant run` processes (jobs) an organisation wants to run, and reports their states.
 
     Args:
-        workspace: The organisation's workspace.
+        profile: The organisation's folder.
         private: The organisation's private folder, which holds the jobs' locks.
     """
 
-    def __init__(self, workspace: Workspace, private: Path) -> None:
-        self._workspace = workspace
+    def __init__(self, profile: Path, private: Path) -> None:
+        self._folder = profile / JOBS_FOLDER
+        self._approvals = ApprovalPolicy(profile)
         self._private = private
 
     def begin(
@@ -138,6 +142,8 @@ class JobStore:
         if is_job_running(self._private, task):
             raise JobError(f"this organisation takes part in {task} already", remedy="Stop that job first.")
         clear_exit_status(self._private, task)  # The exit status belongs to an earlier job.
+        for folder in (self._folder.parent, self._folder):
+            folder.mkdir(mode=0o700, exist_ok=True)
         if reading is not None:
             options = self._job_file(task).with_suffix(".reading").absolute()
             write_atomically(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
@@ -174,7 +180,7 @@ class JobStore:
 
     def desired_jobs(self) -> list[DesiredJob]:
         """Return the stored requests for all training jobs that should run, ordered by task ID."""
-        names = sorted(file.stem for file in self._workspace.jobs.glob("*.json") if _TASK.fullmatch(file.stem))
+        names = sorted(file.stem for file in self._folder.glob("*.json") if TASK_ID.fullmatch(file.stem))
         return [desired for name in names if (desired := self.desired_job(name)) is not None]
 
     def is_table_in_use(self, file: str) -> bool:
@@ -201,8 +207,7 @@ class JobStore:
         """Return whether a job stopped for lack of an approval, and one has been given since."""
         if not last.code.startswith("FL-APPROVAL-"):
             return False
-        approval = Approvals(self._workspace).current_approval(task)
-        return approval is not None and approval.at >= last.at
+        return self._approvals.approved_at(task) >= last.at
 
     def log_path(self, task: str) -> Path:
         """Return the path of a job's log file."""
@@ -218,19 +223,36 @@ class JobStore:
         write_atomically(self._job_file(desired.task), text, mode=PRIVATE, durable=True)
 
     def _job_file(self, task: str) -> Path:
-        if not _TASK.fullmatch(task):
+        if not TASK_ID.fullmatch(task):
             raise JobError(f"{task!r} is not a task")
-        return self._workspace.jobs / f"{task}.json"
+        return self._folder / f"{task}.json"
 
 
 @dataclass
-class _Backoff:
-    """The restart state of one job: how often it has exited soon after starting, and when to start it next."""
+class Backoff:
+    """The restart state of one job, with exponential backoff. Times are those of a monotonic clock, in seconds.
+
+    Attributes:
+        count: How often in a row the job has exited soon after starting.
+        next: When it may be started again.
+        began: When it was last started.
+        process: Its process, until its exit has been noticed.
+    """
 
     count: int = 0
     next: float = 0.0
     began: float = 0.0
     process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
+
+    def reap(self, now: float) -> subprocess.Popen[bytes] | None:
+        """Return the job's process if it has exited since the last call, and set the time of the next start."""
+        process = self.process
+        if process is None or process.poll() is None:
+            return None
+        self.process = None
+        self.count = 1 if now - self.began > _STEADY_S else self.count + 1
+        self.next = now + min(_MAX_DELAY_S, _FIRST_DELAY_S * 2 ** (self.count - 1))
+        return process
 
 
 class JobSupervisor:
@@ -238,7 +260,7 @@ class JobSupervisor:
 
     Args:
         jobs: The stored requests that say which jobs should run.
-        tables: The organisation's stored tables. A table is deleted when its tasks have ended.
+        delete_table: Deletes a stored table by its ID. It is called when the table's tasks have ended.
         command: The command that runs a job, without the task and its options.
         clock: A monotonic clock, in seconds.
     """
@@ -246,15 +268,15 @@ class JobSupervisor:
     def __init__(
         self,
         jobs: JobStore,
-        tables: TableStore,
-        command: Sequence[str] = (sys.executable, "-m", "fabric_fl.cli", "participant", "run"),
+        delete_table: Callable[[str], object],
+        command: Sequence[str] = RUN_COMMAND,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._jobs = jobs
-        self._tables = tables
+        self._delete_table = delete_table
         self._command = command
         self._clock = clock
-        self._backoffs: dict[str, _Backoff] = {}
+        self._backoffs: dict[str, Backoff] = {}
         self._lock = threading.Lock()
         self._woken = threading.Event()
         self._closed = False
@@ -290,15 +312,11 @@ class JobSupervisor:
 
         Once the job is done, its stored table is deleted, unless another job uses it.
         """
-        backoff = self._backoffs.setdefault(desired.task, _Backoff())
-        if backoff.process is not None and backoff.process.poll() is not None:  # Polling also reaps the process.
-            backoff.process = None
-            has_lasted = self._clock() - backoff.began > _STEADY_S
-            backoff.count = 1 if has_lasted else backoff.count + 1
-            backoff.next = self._clock() + min(_MAX_DELAY_S, _FIRST_DELAY_S * 2 ** (backoff.count - 1))
+        backoff = self._backoffs.setdefault(desired.task, Backoff())
+        backoff.reap(self._clock())
         state = self._jobs.state(desired.task)
         if state is not None and state.name == DONE and desired.file and not self._jobs.is_table_in_use(desired.file):
-            self._tables.delete(desired.file)
+            self._delete_table(desired.file)
         if state is None or state.name != WAITING or backoff.process is not None:
             return _POLL_S
         wait = backoff.next - self._clock()

@@ -7,13 +7,29 @@ import os
 import sys
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 Address = tuple[str, int]
 """A host's IP address, and a port."""
+LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
+"""Host names that refer to this machine."""
 _TABLES = {4: Path("/proc/net/tcp"), 6: Path("/proc/net/tcp6")}
 _USER_ID = 4
 """Index of the UID column, counted from after the two addresses."""
 _FORWARDING = frozenset({"forwarded", "via", "true-client-ip", "x-client-ip", "x-cluster-client-ip", "x-real-ip"})
+
+
+def is_own_request(scope: Mapping[str, Any], headers: Mapping[str, str], owner: int | None) -> bool:
+    """Return whether this process's user, or `owner`, sent an ASGI request to a loopback name, without a proxy."""
+    if is_forwarded(headers) or host_name(headers.get("host", "")) not in LOOPBACK:
+        return False
+    return is_own_connection(scope.get("client"), scope.get("server"), owner)
+
+
+def host_name(host: str) -> str:
+    """Return a Host header's name without its port, in lower case."""
+    name, colon, port = host.rpartition(":")
+    return (name if colon and port.isdigit() else host).lower().rstrip(".")
 
 
 def is_own_connection(client: Address | None, server: Address | None, owner: int | None = None) -> bool:

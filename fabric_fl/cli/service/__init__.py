@@ -1,0 +1,1 @@
+"""The commands that keep a site running: `participant serve`, `participant prometheus` and `network service`."""

@@ -1,0 +1,111 @@
+"""`fabric-fl network service`: write, and optionally install, the systemd unit that runs a whole site."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from fabric_fl.cli.service.participant import require_pair, with_monitor
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.printed_commands import home_or_profile
+from fabric_fl.network.directory import Home, shown
+
+
+@click.command()
+@click.option("--install", "installs", is_flag=True, help="Also install the unit and start it, through sudo.")
+@with_monitor
+@click.option(
+    "--writable",
+    multiple=True,
+    type=click.Path(path_type=Path, file_okay=False, exists=True),
+    help="Another folder in which your programs may write.",
+)
+@home_or_profile
+@with_output
+def service(
+    installs: bool,
+    monitor: str | None,
+    certificate: Path | None,
+    key: Path | None,
+    writable: tuple[Path, ...],
+    home: Path,
+    out: Output,
+) -> None:
+    """Write a unit for systemd, which runs the nodes, the store, the renewal of certificates and `participant serve`.
+
+    Its options, and your shell's variables for proxies and certificates, are remembered in .network/service.json.
+    """
+    from fabric_fl.network.site import installation
+    from fabric_fl.network.systemd import UNIT
+
+    require_pair(certificate, key)
+    place = Home.at(home)
+    if os.geteuid() == 0 and place.root.exists() and place.root.stat().st_uid != 0:
+        given = [("monitor", monitor), ("certificate", certificate), ("key", key), *(("writable", w) for w in writable)]
+        _write_as_owner(place, [f"--{name}={value}" for name, value in given if value is not None])
+    else:
+        _write(place, monitor, certificate, key, writable)
+    unit = place.root / UNIT
+    install = [f"sudo cp {shlex.quote(shown(unit))} {installation.UNITS}/", f"sudo systemctl enable --now {UNIT}"]
+    value = {"unit": str(unit), "install": install, "installed": installs}
+    if installs:
+        installation.install(unit)
+        out.text(f"{UNIT} is started, and starts with the machine. {place.command('doctor')} checks it.", value)
+        return
+    lines = [f"The unit is {shown(unit)}. --install, or these commands, start the site now and after each reboot:"]
+    out.text("\n".join([*lines, *(f"  {command}" for command in install)]), value)
+
+
+def _write(
+    home: Home, monitor: str | None, certificate: Path | None, key: Path | None, writable: tuple[Path, ...]
+) -> None:
+    """Write the unit with the earlier settings and these changes, and warn if the monitoring port is taken."""
+    from fabric_fl.network.consortium import Address
+    from fabric_fl.network.site.programs import OFF, ServiceSettings
+    from fabric_fl.network.systemd import write_unit
+    from hlf.osutil.ports import is_free
+
+    before = ServiceSettings.load(home)
+    settings = before or ServiceSettings()
+    folders = dict.fromkeys([*settings.writable, *(str(folder.resolve()) for folder in writable)])
+    settings = replace(settings, monitor=monitor or settings.monitor, writable=tuple(folders))
+    if certificate is not None and key is not None:
+        settings = replace(settings, certificate=str(certificate.absolute()), key=str(key.absolute()))
+    write_unit(home.root, settings)
+    if settings.monitor != OFF and (before is None or before.monitor != settings.monitor):
+        address = Address.parse(settings.monitor)
+        if not is_free(address.host, address.port):
+            click.echo(f"{address} is in use. End that program, or choose another port with --monitor.", err=True)
+
+
+def _write_as_owner(home: Home, options: list[str]) -> None:
+    """Run this command as the network's owner, so that under sudo no file there belongs to root."""
+    import pwd
+
+    status = home.root.stat()
+    environment = {name: value for name, value in os.environ.items() if name != "HOME"}
+    try:
+        owner = pwd.getpwuid(status.st_uid)
+        groups = os.getgrouplist(owner.pw_name, owner.pw_gid)
+    except KeyError:  # a user of a directory service that does not answer
+        groups = [status.st_gid]
+    command = [sys.executable, "-m", "fabric_fl.cli", "network", "service", "--home", str(home.root), *options]
+    done = subprocess.run(
+        command,
+        env=environment,
+        user=status.st_uid,
+        group=status.st_gid,
+        extra_groups=groups,
+        stdout=subprocess.DEVNULL,
+        check=False,
+    )
+    if done.returncode:  # It has printed its error.
+        sys.exit(done.returncode)
+    if not any(name.lower().endswith("_proxy") for name in os.environ):
+        click.echo("sudo hides your shell's variables. If jobs need a proxy, run this command without sudo.", err=True)

@@ -1,0 +1,53 @@
+"""The standing participant's status file, from which it resumes, and from which `doctor` learns of its problems."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from fabric_fl.jobs.journal import writing
+from fabric_fl.jobs.lock import is_job_running
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
+
+FOLDER = "participant.serve"
+"""Its folder in the private folder, with its lock. No task can have this ID."""
+_FILE = "status.json"
+
+
+@dataclass(frozen=True)
+class Status:
+    """What a standing participant does.
+
+    Attributes:
+        tasks: The IDs of the tasks whose jobs it keeps running.
+        problems: What needs attention, as pairs of a problem and its remedy.
+    """
+
+    tasks: tuple[str, ...] = ()
+    problems: tuple[tuple[str, str], ...] = ()
+
+
+def write_status(private: Path, status: Status) -> None:
+    """Save the status in the private folder.
+
+    Raises:
+        JournalError: The private folder cannot be written.
+    """
+    file = private / FOLDER / _FILE
+    with writing(file):
+        write_atomically(file, json.dumps(asdict(status), ensure_ascii=False), mode=PRIVATE, durable=True)
+
+
+def last_status(private: Path) -> Status:
+    """Return the status that was saved last; an empty one if there is none."""
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        saved = json.loads((private / FOLDER / _FILE).read_text(encoding="utf-8"))
+        return Status(tuple(saved["tasks"]), tuple((problem, remedy) for problem, remedy in saved["problems"]))
+    return Status()
+
+
+def current_status(private: Path) -> Status:
+    """Return the status of the standing participant that runs in this private folder; an empty one if none does."""
+    return last_status(private) if is_job_running(private, FOLDER) else Status()

@@ -75,8 +75,8 @@ class ApprovalPolicy:
         """Return the approval of this very task, for whichever data; None if there is none, or it is withdrawn."""
         if not self._has_request(name_of(task)):
             return None
-        found = _import_approval_function("task_approval")(self.profile, task)
-        return None if found is None else Approval(*found)
+        decided = _import_approval_function("task_approval")(self.profile, task)
+        return None if decided is None else Approval(*decided)
 
     def _has_request(self, question: str) -> bool:
         return self.profile is not None and (self.profile / APPROVALS_FOLDER / question).exists()

@@ -4,7 +4,7 @@ Each desired job is a file in `desk/parts`, and a running job holds its task's l
 starts every desired job whose lock is free, as a process that outlives the web server. It never disturbs a process that
 holds the lock, so two web servers of one organisation, and jobs from the command line, can run side by side.
 
-The standing participant (`jobs/standing`) restarts its jobs with the same `Backoff`, and leaves these jobs alone.
+The standing participant (`jobs/standing`) restarts its jobs with the same `Backoff`, and never starts these.
 """
 
 from __future__ import annotations

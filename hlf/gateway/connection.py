@@ -7,6 +7,7 @@ import logging
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from functools import lru_cache
 from pathlib import Path
 
 import grpc
@@ -147,8 +148,13 @@ def _warn_if_expiring(identity: SigningIdentity | Identity) -> None:
     certificate = (identity.identity if isinstance(identity, SigningIdentity) else identity).certificate
     left = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
     if left < _EXPIRY_WARNING:
-        text = "the certificate of %s at %s ends on %s: enrol the identity again before that day"
-        _log.warning(text, _certificate_subject(certificate), identity.msp_id, certificate.not_valid_after_utc.date())
+        _warn_once(certificate, identity.msp_id)
+
+
+@lru_cache(maxsize=64)  # A service connects every few seconds, and would fill its log.
+def _warn_once(certificate: x509.Certificate, msp_id: str) -> None:
+    text = "the certificate of %s at %s ends on %s: enrol the identity again before that day"
+    _log.warning(text, _certificate_subject(certificate), msp_id, certificate.not_valid_after_utc.date())
 
 
 def _certificate_subject(certificate: x509.Certificate) -> str:

@@ -1,103 +1,32 @@
 """The service of `fabric-fl network service`, started as systemd would start it."""
 
-import datetime
-import json
 import os
 import re
 import shutil
-import subprocess
-import sys
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from cryptography import x509
-from fabric_programs import needs_fabric
-from standing import assign, create, health, metrics, write_data
+from standing import ENTRY, assign, await_end, booted, create, health, metrics, own_site, pids, prepare, run
 from waiting import wait_for
 
 from fabric_fl import network
-from fabric_fl.cli.support.session import open_session
 from fabric_fl.jobs.lock import running_job
-from fabric_fl.network import Consortium, orphans
-from fabric_fl.network.directory import Home
-from fabric_fl.network.doctor import examine
-from fabric_fl.network.doctor.certificates import expiring
 from fabric_fl.network.membership.invitation import Request
-from fabric_fl.network.supervision import Supervisor
-from hlf.osutil.ports import free_ports
 
-COMMAND = Path(sys.executable).with_name("fabric-fl")
-SERVICE = [sys.executable, "-m", "fabric_fl.network.systemd"]
-ENTRY = "{data: data.npz, creators: [Org1MSP], privacy: plain}"
 # What ProtectSystem=strict and NoNewPrivileges do, in a mount namespace that ends with the service.
 READ_ONLY = """
 set -e
 while [ "$1" != -- ]; do [ ! -e "$1" ] || mount --bind "$1" "$1"; shift; done; shift
 mount -o remount,bind,ro /
 mount -o remount,bind,ro "$SITE"
-! touch "$SITE/written" 2>/dev/null
+if touch "$SITE/written" 2>/dev/null; then exit 1; fi
 cd "$PWD" && exec setpriv --no-new-privs "$@"
 """
 
 
 @pytest.fixture
 def site(tmp_path, monkeypatch):
-    """A machine's folder, with its own home folder."""
-    (tmp_path / "site").mkdir()
-    monkeypatch.setenv("HOME", str(tmp_path / "site" / "home"))
-    monkeypatch.delenv("XDG_STATE_HOME", raising=False)
-    yield Home.at(tmp_path / "site" / ".network")
-    network.down(tmp_path / "site" / ".network")
-
-
-def run(folder, *words):
-    done = subprocess.run([COMMAND, *words], cwd=folder, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
-
-
-def prepare(home, organisations, engine):
-    """Start a network whose organisations have data and a rule, write its unit, and return the monitoring port."""
-    running = network.up(
-        Consortium.default(organisations).on_free_ports(), home=home.root, engine=engine, timeout_s=180
-    )
-    for profile in running.profiles():
-        with open_session(profile) as session:
-            session.ledger.register(profile.name)
-        write_data(profile / "data.npz")
-        assign(profile, ENTRY)
-    (port,) = free_ports(1)
-    run(home.root.parent, "network", "service", "--monitor", f"127.0.0.1:{port}")
-    return port
-
-
-@contextmanager
-def booted(home, before=()):
-    """Run the unit's command with an environment as bare as systemd's, and end it as systemd does."""
-    kept = {
-        name: value for name, value in os.environ.items() if name.startswith(("TMPDIR", "PYTHON", "FABRIC_FL_TEST"))
-    }
-    environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "SITE": str(home.root.parent), **kept}
-    with subprocess.Popen([*before, *SERVICE], cwd=home.root, env=environment, stdout=subprocess.DEVNULL) as service:
-        try:
-            yield service
-        finally:
-            service.terminate()
-    assert orphans.find(home) == []
-
-
-def pids(home):
-    return {process.name: process.pid for process in Supervisor(home).processes()}
-
-
-def await_end(profile, task):
-    with open_session(profile) as session:
-        wait_for(lambda: session.ledger.head(task).status == "finished", 200)
-
-
-def problems(home):
-    return [finding.problem for check in examine(home.root) for finding in check.findings]
+    yield from own_site(tmp_path, monkeypatch)
 
 
 @pytest.mark.timeout(400)
@@ -144,34 +73,3 @@ def test_a_task_runs_while_all_but_the_units_writable_paths_are_read_only(site):
         wait_for(lambda: metrics(port).get("fabric_fl_jobs_running") == 0)
 
     assert [log.name for log in site.logs.glob("*.log") if "Read-only" in log.read_text()] == []
-
-
-@needs_fabric
-@pytest.mark.timeout(900)
-def test_the_service_renews_what_has_expired_while_it_was_off_and_restarts_its_jobs(site, monkeypatch):
-    monkeypatch.setenv("FABRIC_FL_CERTIFICATE_MINUTES", "3")
-    port, first = prepare(site, 2, "fabric"), site.organisation("org1")
-    (site.organisation("org2") / "assignments.yaml").unlink()
-    create(first, "year", start="joined")
-    network.down(site.root)
-
-    def now():
-        return datetime.datetime.now(datetime.UTC)
-
-    last = max(end for _, end in expiring(site.root, now() + datetime.timedelta(minutes=4)))
-    wait_for(lambda: now() > last, 240)
-
-    with booted(site):
-        job = wait_for(lambda: running_job(first / "private", "year"), 120)
-        wait_for(lambda: not problems(site), 90)
-        end = x509.load_pem_x509_certificate(next(first.glob("msp/signcerts/*")).read_bytes()).not_valid_after_utc
-        wait_for(lambda: running_job(first / "private", "year") not in (None, job), 240)
-        assert now() < end
-        assign(site.organisation("org2"), ENTRY)
-        wait_for(lambda: (site.logs / "renewal.log").read_text().count("Renewed") > 1, 120)
-        await_end(first, "year")
-        wait_for(lambda: not problems(site), 90)
-        scraped = metrics(port)
-        assert scraped['ledger_blockchain_height{channel="fl",node="peer0-org2"}'] > 5
-        assert scraped['consensus_etcdraft_cluster_size{channel="fl",node="orderer1"}'] == 1
-        assert json.loads(run(site.root.parent, "network", "status", "--format", "json"))["jobs"] == []

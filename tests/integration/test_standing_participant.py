@@ -284,3 +284,8 @@ def test_prometheus_scrapes_a_site_and_raises_an_alarm_for_a_job_that_was_stoppe
             server.kill()
     with fabric_fl.connect(first.profile) as me:
         me.ledger.cancel_task("watched")
+
+
+@pytest.mark.skipif(not shutil.which("promtool"), reason="prometheus and promtool are not on PATH")
+def test_each_alarm_fires_for_its_fault_and_none_for_a_healthy_site():
+    subprocess.run(["promtool", "test", "rules", Path(__file__).with_name("prometheus_alarms.yml")], check=True)

@@ -1,13 +1,30 @@
-"""What tests of `participant serve` share: a small task, its data, and the monitoring port."""
+"""What tests of `participant serve` share: a small task, its data, the monitoring port, and the service."""
 
 import http.client
 import json
+import os
+import subprocess
+import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 import numpy as np
+from guard import VARIABLE
+from waiting import wait_for
 
 import fabric_fl
+from fabric_fl import network
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.learning import describe_mlp
+from fabric_fl.network import Consortium, orphans
+from fabric_fl.network.directory import Home
+from fabric_fl.network.doctor import examine
+from fabric_fl.network.supervision import Supervisor
+from hlf.osutil.ports import free_ports
+
+COMMAND = Path(sys.executable).with_name("fabric-fl")
+SERVICE = [sys.executable, "-m", "fabric_fl.network.systemd"]
+ENTRY = "{data: data.npz, creators: [Org1MSP], privacy: plain}"
 
 
 def write_data(file: Path, seed: int = 1) -> None:
@@ -46,3 +63,59 @@ def health(port: int) -> dict[str, str]:
 def metrics(port: int) -> dict[str, float]:
     lines = [line.rpartition(" ") for line in get(port, "/metrics")[1].splitlines() if not line.startswith("#")]
     return {name: float(value) for name, _, value in lines}
+
+
+def own_site(tmp_path, monkeypatch):
+    """Yield, as a fixture does, the network's directory of a machine with its own home folder."""
+    (tmp_path / "site").mkdir()
+    monkeypatch.setenv("HOME", str(tmp_path / "site" / "home"))
+    monkeypatch.delenv("XDG_STATE_HOME", raising=False)
+    yield Home.at(tmp_path / "site" / ".network")
+    network.down(tmp_path / "site" / ".network")
+
+
+def run(folder, *words):
+    done = subprocess.run([COMMAND, *words], cwd=folder, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def prepare(home, organisations, engine):
+    """Start a network whose organisations have data and a rule, write its unit, and return the monitoring port."""
+    running = network.up(
+        Consortium.default(organisations).on_free_ports(), home=home.root, engine=engine, timeout_s=180
+    )
+    for profile in running.profiles():
+        with open_session(profile) as session:
+            session.ledger.register(profile.name)
+        write_data(profile / "data.npz")
+        assign(profile, ENTRY)
+    (port,) = free_ports(1)
+    run(home.root.parent, "network", "service", "--monitor", f"127.0.0.1:{port}")
+    return port
+
+
+@contextmanager
+def booted(home, before=()):
+    """Run the unit's command with an environment as bare as systemd's, and end it as systemd does."""
+    kept = {name: value for name, value in os.environ.items() if name.startswith(("TMPDIR", "PYTHON", VARIABLE))}
+    environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "SITE": str(home.root.parent), **kept}
+    with subprocess.Popen([*before, *SERVICE], cwd=home.root, env=environment, stdout=subprocess.DEVNULL) as service:
+        try:
+            yield service
+        finally:
+            service.terminate()
+    assert orphans.find(home) == []
+
+
+def pids(home):
+    return {process.name: process.pid for process in Supervisor(home).processes()}
+
+
+def await_end(profile, task):
+    with open_session(profile) as session:
+        wait_for(lambda: session.ledger.head(task).status == "finished", 200)
+
+
+def problems(home):
+    return [finding.problem for check in examine(home.root) for finding in check.findings]

@@ -15,6 +15,7 @@ from fabric_fl.cli.service.participant import require_pair, with_monitor
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import home_or_profile
 from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.errors import NetworkError
 
 
 @click.command()
@@ -96,15 +97,21 @@ def _write_as_owner(home: Home, options: list[str]) -> None:
     except KeyError:  # a user of a directory service that does not answer
         groups = [status.st_gid]
     command = [sys.executable, "-m", "fabric_fl.cli", "network", "service", "--home", str(home.root), *options]
-    done = subprocess.run(
-        command,
-        env=environment,
-        user=status.st_uid,
-        group=status.st_gid,
-        extra_groups=groups,
-        stdout=subprocess.DEVNULL,
-        check=False,
-    )
+    try:
+        done = subprocess.run(
+            command,
+            env=environment,
+            user=status.st_uid,
+            group=status.st_gid,
+            extra_groups=groups,
+            stdout=subprocess.DEVNULL,
+            check=False,
+        )
+    except OSError as error:
+        raise NetworkError(
+            f"the owner of {shown(home.root)}, as whom the service runs, cannot run {sys.executable}: {error.strerror}",
+            remedy="Use an installation of fabric-fl that this user can read.",
+        ) from error
     if done.returncode:  # It has printed its error.
         sys.exit(done.returncode)
     if not any(name.lower().endswith("_proxy") for name in os.environ):

@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 def problems(home: Home, plan: Plan) -> list[Finding]:
     """Return findings about stopped training jobs and stuck tasks of the organisations on this machine."""
-    found = (finding for member in plan.members for finding in problems_in(home.organisation(member.name)))
     findings: dict[str, Finding] = {}
-    for finding in found:
-        findings.setdefault(finding.problem, finding)
+    for member in plan.members:
+        for finding in problems_in(home.organisation(member.name)):
+            findings.setdefault(finding.problem, finding)
     return list(findings.values())
 
 

@@ -16,7 +16,6 @@ TLS_CERTIFICATE = "tls-cert.pem"
 CERTIFICATE_HOURS = 8760  # a year, Fabric CA's own default
 LIFETIME_VARIABLE = "FABRIC_FL_CERTIFICATE_MINUTES"
 _FEWEST_MINUTES = 3  # Fabric CA rounds to minutes, and a renewal restarts every node.
-_BACKDATED_MINUTES = 5  # Fabric CA counts a certificate's lifetime from five minutes before it is issued.
 _MONTH = datetime.timedelta(days=30)
 
 
@@ -54,7 +53,10 @@ def render(authority: Authority, secret: str) -> str:
         authority: The CA.
         secret: Enrolment secret of its registrar, the bootstrap identity.
     """
-    expiry = f"{certificate_lifetime() // datetime.timedelta(minutes=1) + _BACKDATED_MINUTES}m"
+    validity = {"expiry": f"{certificate_lifetime() // datetime.timedelta(minutes=1)}m"}
+    if os.environ.get(LIFETIME_VARIABLE):
+        # A CA counts its own TLS certificate's lifetime from the backdated start, by default five minutes ago.
+        validity["backdate"] = "1m"
     return yaml.safe_dump(
         {
             "port": authority.listen.port,
@@ -84,11 +86,11 @@ def render(authority: Authority, secret: str) -> str:
             "affiliations": {},
             "db": {"type": "sqlite3", "datasource": "fabric-ca-server.db"},
             "signing": {
-                "default": {"usage": ["digital signature"], "expiry": expiry},
+                "default": {"usage": ["digital signature"], **validity},
                 "profiles": {
                     "tls": {
                         "usage": ["signing", "key encipherment", "server auth", "client auth", "key agreement"],
-                        "expiry": expiry,
+                        **validity,
                     },
                 },
             },

@@ -227,9 +227,9 @@ class _Renewer:
         if error := self._startup_error(peer.name):
             raise NotReadyError(error)
         plan = self._network.plan
-        asked = {each.msp_id for each in plan.organisations if each.msp_id not in later} | {peer.msp_id}
+        endorsers = {each.msp_id for each in plan.organisations if each.msp_id not in later} | {peer.msp_id}
         organisation = next(each for each in plan.organisations if each.msp_id == peer.msp_id)
-        without = [msp_id for msp_id in plan.consortium.msp_ids if msp_id not in asked]
+        without = [msp_id for msp_id in plan.consortium.msp_ids if msp_id not in endorsers]
         return not readiness.endorse_with_all(self._network.home, plan.consortium, organisation, without)
 
     def _restart(self, program: str, serves: Callable[[], bool]) -> None:

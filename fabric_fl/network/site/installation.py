@@ -48,5 +48,5 @@ def install(unit: Path) -> None:
 
 
 def _working_directory(unit: Path) -> str:
-    found = re.search(r"^WorkingDirectory=(.*)$", unit.read_text(encoding="utf-8", errors="replace"), re.MULTILINE)
-    return found[1] if found else ""
+    line = re.search(r"^WorkingDirectory=(.*)$", unit.read_text(encoding="utf-8", errors="replace"), re.MULTILINE)
+    return line[1] if line else ""

@@ -100,13 +100,13 @@ class Measurements:
     def _repeat(self, name: str, find: Callable[[], list[Finding]], pause_s: float) -> None:
         while True:
             try:
-                found = find()
+                problems = find()
             except Exception as error:  # noqa: BLE001 -- a check that fails must raise the alarm, not silence it
-                found = [Finding(f"the site cannot be checked: {error}", "`fabric-fl doctor` says more.")]
+                problems = [Finding(f"the site cannot be checked: {error}", "`fabric-fl doctor` says more.")]
             known = [finding for findings in self._problems.copy().values() for finding in findings]
-            for finding in (finding for finding in found if finding not in known):
+            for finding in (finding for finding in problems if finding not in known):
                 logger.warning("Problem: %s. %s", finding.problem, finding.remedy)
-            self._problems[name], self._checked[name] = found, len(found)
+            self._problems[name], self._checked[name] = problems, len(problems)
             time.sleep(pause_s)
 
     def _job_problems(self) -> list[Finding]:

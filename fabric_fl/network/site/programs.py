@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Self
 
-from fabric_fl import __version__
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError
 from fabric_fl.network.plan import load
@@ -64,8 +63,10 @@ def service_programs(home: Home, settings: ServiceSettings) -> list[Program]:
 
     The first participant has the monitoring port, whose problems and nodes are those of the whole machine.
     """
+    from importlib.metadata import version  # This import is slow, and most networks have no service.
+
     # The release is not read. It makes `up` restart these programs after an installation.
-    environment = {**settings.environment, "FABRIC_FL_RELEASE": __version__}
+    environment = {**settings.environment, "FABRIC_FL_RELEASE": version("fabric-fl")}
     tls = ("--certificate", settings.certificate, "--key", settings.key) if settings.certificate else ()
     names = [each.name for each in load(home).members if (home.organisation(each.name) / "connection.json").exists()]
     serve = (sys.executable, "-m", "fabric_fl.cli", "participant", "serve")

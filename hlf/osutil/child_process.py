@@ -11,7 +11,7 @@ from typing import IO
 # The shell execs the program, after starting a watchdog that reads the parent's pipe. A line means that the program has
 # exited. End of file means that the parent has died, so the watchdog kills the program.
 _WATCHDOG_SCRIPT = """exec 3<&0
-(trap '' HUP INT TERM; read -r _ <&3 || kill -9 {target}) >/dev/null 2>&1 &
+(trap '' HUP INT TERM; read -r _ <&3 || kill -9 $$) >/dev/null 2>&1 &
 exec "$@" 3<&- </dev/null"""
 
 
@@ -32,7 +32,8 @@ def start(
         output: The file for standard output and standard error. By default, those of this process.
         as_group: Whether the child leads a new process group, all of which is killed if this process dies.
     """
-    shell = ["/bin/sh", "-c", _WATCHDOG_SCRIPT.format(target="-$$" if as_group else "$$"), "sh", *command]
+    script = _WATCHDOG_SCRIPT.replace("$$", "-$$") if as_group else _WATCHDOG_SCRIPT
+    shell = ["/bin/sh", "-c", script, "sh", *command]
     return subprocess.Popen(
         shell, cwd=cwd, env=env, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=as_group
     )

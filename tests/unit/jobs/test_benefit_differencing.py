@@ -8,13 +8,15 @@ import pandas as pd
 import pytest
 from mirrored import RecordedLedger
 from served_pages import ATTRIBUTES, ServedPages
+from specifications import specification
 
 from fabric_fl import Participant
 from fabric_fl.blobs import BlobStore
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
+from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.tabular.benefit.creation import why_no_benefit
+from fabric_fl.tabular.benefit.creation import ensure_task, why_no_benefit
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from hlf.devnet.identity import Organization
 
@@ -135,3 +137,13 @@ def test_a_task_with_the_longest_id_runs_and_says_why_its_benefit_is_not_compute
     with ServedPages(hospitals.chain, hospitals.folder, organisation) as pages:
         for path in ("/", "/todo", *(f"/tasks/{name}{end}" for end in ("", "/report", "/rounds/1", "/pay"))):
             assert pages.get(path).status == 200, path
+
+
+def test_a_follow_up_task_that_another_member_has_created_without_masks_is_rejected(tmp_path, worker):
+    hospitals, plain = Hospitals(tmp_path, worker), specification(id="t1-worth")
+    hospitals.ledgers["Org1MSP"].create_task(plain)
+    ledger, store = hospitals.ledgers["Org2MSP"], hospitals.stores["Org2MSP"]
+
+    assert ensure_task(ledger, store, plain, b"", ("trainers",)).id == "t1-worth"
+    with pytest.raises(LedgerRefused, match="Org1MSP created it with other settings"):
+        ensure_task(ledger, store, plain | {"masking": {"groups": 1}}, b"", ("trainers",))

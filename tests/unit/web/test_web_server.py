@@ -63,7 +63,7 @@ def test_a_browsers_session_works_only_for_the_user_who_began_it(tmp_path, monke
 
         with monkeypatch.context() as other:
             other.setattr(middleware, "user_of", lambda *_: 54321)
-            other.setattr(middleware, "is_own_connection", lambda *_: False)
+            other.setattr(middleware, "is_own_request", lambda *_: False)
             for shown in ({"Cookie": cookie}, {"Authorization": f"Bearer {cookie.partition('=')[2]}"}):
                 assert "another user of this computer" in pages.get("/people", **shown).json["message"]
 

@@ -22,6 +22,7 @@ import click
 
 from fabric_fl import network as networks
 from fabric_fl.cli.network_backup import backup, restore
+from fabric_fl.cli.service.network import service
 from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, aligned, with_output
@@ -328,24 +329,17 @@ def restart(name: str, home: Path, out: Output) -> None:
     out.text(f"{name} was started again.", {"home": str(home), "restarted": name})
 
 
-@network.command()
-@home_or_profile
-@with_output
-def service(home: Path, out: Output) -> None:
-    """Write a unit for systemd, which starts the network with the machine."""
-    from fabric_fl.network.systemd import UNIT, write_unit
-
-    unit = write_unit(home)
-    install = [f"sudo cp {shlex.quote(shown(unit))} /etc/systemd/system/", f"sudo systemctl enable --now {UNIT}"]
-    lines = [f"The unit is {shown(unit)}. These commands start the network after each reboot:"]
-    out.text("\n".join([*lines, *(f"  {command}" for command in install)]), {"unit": str(unit), "install": install})
+network.add_command(service)
 
 
 @network.command()
 @home_or_profile
 @with_output
 def renew(home: Path, out: Output) -> None:
-    """Renew every certificate that expires within a month, while the network runs."""
+    """Renew every certificate that expires within a month, while the network runs.
+
+    The service that `network service` installs does this automatically.
+    """
     from fabric_fl.network.fabric import renewal
 
     done = renewal.renew(home, notify=lambda line: click.echo(line, err=True))
@@ -355,7 +349,10 @@ def renew(home: Path, out: Output) -> None:
         else ["No certificate expires within a month."]
     )
     if done.clients:
-        lines.append(f"Restart the training jobs of {', '.join(done.clients)} within a month. Nothing is lost.")
+        lines.append(
+            f"Restart the training jobs of {', '.join(done.clients)} within a month. Nothing is lost. "
+            "`participant serve` restarts its jobs automatically."
+        )
     out.text("\n".join(lines), vars(done))
 
 

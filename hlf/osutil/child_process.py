@@ -21,6 +21,7 @@ def start(
     cwd: Path | None = None,
     env: Mapping[str, str] | None = None,
     output: IO[bytes] | None = None,
+    as_group: bool = False,
 ) -> subprocess.Popen[bytes]:
     """Start a child process that is killed if this process dies. Its standard input is empty. Stop it with `end`.
 
@@ -29,9 +30,13 @@ def start(
         cwd: The working directory. By default, that of this process.
         env: The environment. By default, that of this process.
         output: The file for standard output and standard error. By default, those of this process.
+        as_group: Whether the child leads a new process group, all of which is killed if this process dies.
     """
-    shell = ["/bin/sh", "-c", _WATCHDOG_SCRIPT, "sh", *command]
-    return subprocess.Popen(shell, cwd=cwd, env=env, stdin=subprocess.PIPE, stdout=output, stderr=output)
+    script = _WATCHDOG_SCRIPT.replace("$$", "-$$") if as_group else _WATCHDOG_SCRIPT
+    shell = ["/bin/sh", "-c", script, "sh", *command]
+    return subprocess.Popen(
+        shell, cwd=cwd, env=env, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=as_group
+    )
 
 
 def end(process: subprocess.Popen[bytes], grace_s: float = 0.0) -> None:

@@ -1,12 +1,20 @@
-# One organisation takes part in one task. What the file needs stands in docs/kubernetes.md.
+# An organisation's standing participant and its store. docs/kubernetes.md lists the Secrets and the claim that they need.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: org1-assignments
+data:
+  assignments.yaml: |
+    # Write your assignments here, as docs/participant.md describes.
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: org1-participant
   labels: {app: org1-participant}
 spec:
-  serviceName: org1-blobs
-  replicas: 1 # never two on one private folder
+  serviceName: org1-blobs # Kubernetes lets no upgrade change this.
+  replicas: 1 # Two participants must never share a private folder.
   selector:
     matchLabels: {app: org1-participant}
   template:
@@ -15,7 +23,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 10 # it may be ended at any moment, and goes on where it was
+      shareProcessNamespace: true
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -23,15 +31,12 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      containers:
-        - name: participant
-          image: fabric-fl:0.4.0
-          # a StatefulSet starts again whatever ends, so the pod of a task that has ended stays until the next one
-          command: ["/bin/sh", "-c", 'fabric-fl participant run --wait "$@" && exec sleep infinity', "participant"]
-          args: ["cancer", "--data", "/data/patients.csv"]
-          env:
-            - {name: FABRIC_FL_PROFILE, value: /organisation}
-          resources:
+      initContainers:
+        # The participant writes to its organisation's folder, but a Secret is read-only.
+        - name: folder
+          image: &image fabric-fl:0.4.0
+          command: ["/bin/sh", "-c", "mkdir -p /state/organisation && ln -sf /organisation/* /state/organisation"]
+          resources: &resources
             requests: {cpu: "1", memory: 2Gi}
           securityContext: &least
             allowPrivilegeEscalation: false
@@ -39,17 +44,42 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: organisation, mountPath: /organisation, readOnly: true}
+            - {name: state, mountPath: /state}
+      containers:
+        - name: participant
+          image: *image
+          command: ["fabric-fl", "participant", "serve"]
+          args: ["--assignments", "/assignments/assignments.yaml", "--monitor", "0.0.0.0:9686"]
+          env: &environment
+            - {name: FABRIC_FL_PROFILE, value: /state/organisation}
+          ports:
+            - {name: monitor, containerPort: 9686}
+          startupProbe: {tcpSocket: {port: monitor}, periodSeconds: 5, failureThreshold: 60}
+          readinessProbe: {httpGet: {path: /healthz, port: monitor}, timeoutSeconds: 5}
+          livenessProbe: {tcpSocket: {port: monitor}, timeoutSeconds: 5, failureThreshold: 6}
+          resources: *resources
+          securityContext: *least
+          volumeMounts:
+            - {name: organisation, mountPath: /organisation, readOnly: true}
             - {name: data, mountPath: /data, readOnly: true}
             - {name: state, mountPath: /state}
             - {name: temporary, mountPath: /tmp}
-        - name: blobs
-          image: nginxinc/nginx-unprivileged:stable-alpine
+            - {name: assignments, mountPath: /assignments, readOnly: true}
+        - name: store
+          image: *image
+          command: ["fabric-fl", "store", "serve"]
+          args: ["--listen", "0.0.0.0:7053", "--tls-cert", "/tls/tls.crt", "--tls-key", "/tls/tls.key"]
+          env: *environment
           ports:
-            - {name: http, containerPort: 8080}
+            - {name: store, containerPort: 7053}
+          readinessProbe: {tcpSocket: {port: store}, timeoutSeconds: 5}
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
           securityContext: *least
           volumeMounts:
-            - {name: state, mountPath: /usr/share/nginx/html, subPath: blobs, readOnly: true}
-            - {name: served, mountPath: /tmp}
+            - {name: organisation, mountPath: /organisation, readOnly: true}
+            - {name: state, mountPath: /state, readOnly: true}
+            - {name: store-tls, mountPath: /tls, readOnly: true}
       volumes:
         - name: organisation
           secret:
@@ -64,22 +94,25 @@ spec:
           persistentVolumeClaim: {claimName: org1-data, readOnly: true}
         - name: temporary
           emptyDir: {}
-        - name: served
-          emptyDir: {}
+        - name: assignments
+          configMap: {name: org1-assignments}
+        - name: store-tls
+          secret: {secretName: org1-store, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
-        name: state # the journals and keys of `private`, and `blobs`
+        name: state
       spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 50Gi}
 ---
-# Where the other organisations read what this one publishes, behind TLS of your own.
+# Where the other members read your blobs.
 apiVersion: v1
 kind: Service
 metadata:
-  name: org1-blobs
+  name: org1-store
 spec:
   selector: {app: org1-participant}
+  publishNotReadyAddresses: true
   ports:
-    - {name: http, port: 80, targetPort: http}
+    - {name: store, port: 7053, targetPort: store}

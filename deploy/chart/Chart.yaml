@@ -1,6 +1,6 @@
 apiVersion: v2
 name: fabric-fl
-description: An organisation takes part in a federated learning task on an existing channel of Hyperledger Fabric.
+description: An organisation takes part in federated learning on an existing channel of Hyperledger Fabric.
 type: application
 version: 0.4.0
 appVersion: 0.4.0

@@ -1,96 +1,187 @@
-"""The Kubernetes manifests and Helm chart in deploy/: valid, least privilege, and equal to each other."""
+"""The Kubernetes manifests and Helm chart in deploy/: valid, least privilege, and equal to each other.
+
+`tests/integration/test_deploy_api_server.py` gives them to Kubernetes, and `test_deploy_processes.py` runs their commands.
+"""
 
 import json
 import re
-import shutil
-import subprocess
 import tomllib
 from fnmatch import fnmatch
 from pathlib import Path
 
-import click
 import jsonschema
 import kubernetes_validate
 import pytest
 import yaml
+from manifests import (
+    ALL_VALUES,
+    CHART,
+    RELEASED_CHART,
+    RELEASED_VALUES,
+    ROOT,
+    base,
+    containers,
+    helm,
+    needs_helm,
+    pod_templates,
+    rendered,
+)
 
 from fabric_fl import __version__
-from fabric_fl.cli.participant import run
 
-ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
-VALUES = yaml.safe_load((DEPLOY / "chart" / "values.yaml").read_text())
-PARTS = {"blobs", "contract"}
-
-
-def base():
-    return [
-        document for path in sorted(DEPLOY.glob("base/*.yaml")) for document in yaml.safe_load_all(path.read_text())
-    ]
-
-
-def pods():
-    return [document["spec"]["template"]["spec"] for document in base() if "template" in document["spec"]]
-
-
-def rendered(template, values):
-    """Return what Helm makes of a template that only has values, JSON of values, and parts that may be left out."""
-    parts = re.split(r'^\{\{- (?:if has "(\w+)" \.Values\.parts|end) \}\}\n', template, flags=re.MULTILINE)
-    text = "".join(
-        text
-        for text, part in zip(parts[::2], [None, *parts[1::2]], strict=True)
-        if part is None or part in values["parts"]
-    )
-    text = re.sub(r"\{\{ toJson \.Values\.(\w+) \}\}", lambda match: json.dumps(values[match[1]]), text)
-    text = re.sub(r"\{\{ \.Values\.(\w+) \}\}", lambda match: values[match[1]], text)
-    assert "{{" not in text
-    return [document for document in yaml.safe_load_all(text) if document]
-
-
-def chart(values):
-    return [
-        document
-        for path in sorted(DEPLOY.glob("chart/templates/*.yaml"))
-        for document in rendered(path.read_text(), values)
-    ]
+VALUES = yaml.safe_load((CHART / "values.yaml").read_text())
+SCHEMA = json.loads((CHART / "values.schema.json").read_text())
 
 
 def test_the_manifests_are_valid_by_kubernetes_own_schemas():
-    for document in base():
+    for document in base().values():
         kubernetes_validate.validate(document, "1.33", strict=True)
 
 
+@needs_helm
 def test_the_chart_is_the_manifests_with_values():
-    assert chart({**VALUES, "parts": sorted(PARTS)}) == base()
-    alone = chart(VALUES)
-    assert [document["kind"] for document in alone] == ["StatefulSet"]
-    assert [container["name"] for container in alone[0]["spec"]["template"]["spec"]["containers"]] == ["participant"]
-    kubernetes_validate.validate(alone[0], "1.33", strict=True)
+    assignments = base()["ConfigMap", "org1-assignments"]["data"]["assignments.yaml"]
+
+    assert rendered({"assignments": assignments, "parts": ["store", "contract"]}) == base()
 
 
-@pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not on the PATH")
-def test_helm_makes_the_same_of_the_chart():
-    command = ["helm", "template", "org1", DEPLOY / "chart", "--set", f"parts={{{','.join(sorted(PARTS))}}}"]
-    made = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    documents = {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(made) if each}
-    assert documents == {(each["kind"], each["metadata"]["name"]): each for each in base()}
+@needs_helm
+@pytest.mark.parametrize("values", [{}, ALL_VALUES, RELEASED_VALUES["every value"]])
+def test_helm_lint_passes(values):
+    done = helm("lint", "--strict", CHART, values=values)
+
+    assert done.returncode == 0, done.stdout
 
 
-def test_values_schema_rejects_invalid_values():
-    schema = json.loads((DEPLOY / "chart" / "values.schema.json").read_text())
-    jsonschema.validate(VALUES, schema)
-    mistakes = {"parts": ["blob"], "run": "cancer", "organisation": "Org1MSP", "storage": "50 GB", "replicas": 2}
-    for name, value in mistakes.items():
-        with pytest.raises(jsonschema.ValidationError):
-            jsonschema.validate({**VALUES, name: value}, schema)
+@needs_helm
+@pytest.mark.parametrize("name", RELEASED_VALUES)
+def test_released_values_give_the_manifests_of_the_released_chart(name):
+    assert rendered(RELEASED_VALUES[name]) == rendered(RELEASED_VALUES[name], RELEASED_CHART)
+
+
+def test_the_schema_and_the_tests_have_every_value():
+    assert set(SCHEMA["properties"]) - {"global", "run"} == set(VALUES) == set(ALL_VALUES)
+    for values in (VALUES, ALL_VALUES, *RELEASED_VALUES.values()):
+        jsonschema.validate(VALUES | values, SCHEMA)
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        {"parts": ["blob"]},
+        {"run": "cancer"},
+        {"organisation": "Org1MSP"},
+        {"storage": "50 GB"},
+        {"replicas": 2},
+        {"imagePullSecrets": ["registry"]},
+        {"env": {"https_proxy": "http://proxy.example"}},
+        {"resources": {"memory": "1Gi"}},
+        {"companyCA": {"key": "ca.crt"}},
+        {"store": {"port": 443}},
+        {"podLabels": {"app": "another"}},
+        {"networkPolicy": {"enabled": True}},
+    ],
+    ids=str,
+)
+def test_values_schema_rejects_invalid_values(mistake):
+    with pytest.raises(jsonschema.ValidationError):
+        jsonschema.validate(VALUES | mistake, SCHEMA)
+
+
+@needs_helm
+def test_each_value_arrives_where_kubernetes_reads_it():
+    given, manifests = ALL_VALUES, rendered(ALL_VALUES)
+    pods = pod_templates(manifests)
+    by_name = containers(pods["hospital-participant"]) | containers(pods["hospital-contract"])
+    volumes = pods["hospital-participant"]["spec"]["volumes"]
+    (claim,) = manifests["StatefulSet", "hospital-participant"]["spec"]["volumeClaimTemplates"]
+    service = manifests["Service", "hospital-store"]
+
+    for kind, name in (("StatefulSet", "hospital-participant"), ("Deployment", "hospital-contract")):
+        assert manifests[kind, name]["metadata"]["annotations"] == given["annotations"]
+        labels = {"app": name, "cost-centre": "42"}
+        assert pods[name]["metadata"] == {"labels": labels, "annotations": given["podAnnotations"]}
+        pod = pods[name]["spec"]
+        for field in (
+            "imagePullSecrets",
+            "nodeSelector",
+            "tolerations",
+            "affinity",
+            "priorityClassName",
+            "serviceAccountName",
+        ):
+            assert pod[field] == given[field]
+        assert [pod["securityContext"].get(field) for field in ("runAsUser", "runAsGroup", "fsGroup")] == [
+            1000,
+            None,
+            2000,
+        ]
+    for name, part in {
+        "folder": given,
+        "participant": given,
+        "store": given["store"],
+        "contract": given["contract"],
+    }.items():
+        assert (by_name[name]["image"], by_name[name]["imagePullPolicy"]) == (given["image"], "Always")
+        assert by_name[name]["resources"] == part["resources"]
+    for container in (by_name["participant"], by_name["store"]):
+        assert container["env"][1:] == [{"name": "SSL_CERT_FILE", "value": "/company-ca/ca.crt"}, *given["env"]]
+        assert container["envFrom"] == given["envFrom"]
+        assert {"name": "company-ca", "mountPath": "/company-ca", "readOnly": True} in container["volumeMounts"]
+    authorities = {"name": "authorities", "items": [{"key": "bundle.pem", "path": "ca.crt"}]}
+    assert {"name": "company-ca", "configMap": authorities} in volumes
+    assert volumes[-1:] == given["extraVolumes"]
+    assert by_name["participant"]["volumeMounts"][-1:] == given["extraVolumeMounts"]
+    assert claim["spec"]["storageClassName"] == "encrypted"
+    assert manifests["ConfigMap", "hospital-assignments"]["data"] == {"assignments.yaml": given["assignments"]}
+    assert service["metadata"]["annotations"] == {"lb.example/scheme": "tcp"}
+    assert (service["spec"]["type"], service["spec"]["ports"][0]["port"]) == ("LoadBalancer", 443)
+    assert service["spec"]["loadBalancerSourceRanges"] == ["192.0.2.0/24"]
+
+
+@needs_helm
+def test_other_assignments_do_not_restart_the_pod_even_if_they_are_empty():
+    assert pod_templates(rendered({"assignments": "a: 1"})) == pod_templates(rendered({"assignments": ""}))
+
+
+@needs_helm
+def test_assignments_and_one_task_cannot_both_be_set():
+    done = helm("template", "release", CHART, values=RELEASED_VALUES["every value"] | {"assignments": ""})
+
+    assert done.returncode == 1
+    assert "`assignments` replaces `run`, but both are set" in done.stderr
+
+
+@needs_helm
+def test_the_pod_needs_no_claim_for_data():
+    (pod,) = pod_templates(rendered({"assignments": "", "data": ""})).values()
+
+    assert "data" not in json.dumps(pod["spec"])
+
+
+@needs_helm
+def test_a_network_policy_opens_only_the_ports_that_it_names():
+    members = ALL_VALUES["networkPolicy"]["store"]
+
+    manifests = rendered(ALL_VALUES | {"networkPolicy": {"store": members, "monitor": []}})
+
+    assert manifests["NetworkPolicy", "hospital-contract"]["spec"]["ingress"] == []
+    assert manifests["NetworkPolicy", "hospital-participant"]["spec"] == {
+        "podSelector": {"matchLabels": {"app": "hospital-participant"}},
+        "policyTypes": ["Ingress"],
+        "ingress": [{"from": members, "ports": [{"port": port}]} for port in ("http", "store")],
+    }
 
 
 def test_pods_run_with_least_privilege():
-    assert len(pods()) == 2
-    for pod in pods():
-        assert pod["automountServiceAccountToken"] is False
-        assert pod["securityContext"]["runAsNonRoot"]
-        for container in pod["containers"]:
+    pods = pod_templates(base()).values()
+
+    assert len(pods) == 2
+    for pod in pods:
+        assert pod["spec"]["automountServiceAccountToken"] is False
+        assert pod["spec"]["securityContext"]["runAsNonRoot"]
+        for container in containers(pod).values():
             assert container["securityContext"] == {
                 "allowPrivilegeEscalation": False,
                 "readOnlyRootFilesystem": True,
@@ -98,14 +189,8 @@ def test_pods_run_with_least_privilege():
             }
 
 
-def test_one_participant_runs_a_command_that_exists():
-    participant = next(document for document in base() if document["kind"] == "StatefulSet")
-    assert participant["spec"]["replicas"] == 1
-    container = participant["spec"]["template"]["spec"]["containers"][0]
-    assert 'fabric-fl participant run --wait "$@"' in container["command"][2]
-    with run.make_context("run", ["--wait", *container["args"], "--profile", "/organisation"]) as context:
-        assert isinstance(context, click.Context)
-        assert (context.params["task"], context.params["wait"]) == ("cancer", True)
+def test_only_one_participant_runs():
+    assert base()["StatefulSet", "org1-participant"]["spec"]["replicas"] == 1
 
 
 def test_versions_are_the_projects():

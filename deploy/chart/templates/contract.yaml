@@ -2,28 +2,10 @@
 # The organisation's process of the contract, which its peers call.
 apiVersion: apps/v1
 kind: Deployment
-metadata:
-  name: {{ .Values.organisation }}-contract
-  labels: {app: {{ .Values.organisation }}-contract}
-spec:
-  replicas: 1
-  selector:
-    matchLabels: {app: {{ .Values.organisation }}-contract}
-  template:
-    metadata:
-      labels: {app: {{ .Values.organisation }}-contract}
-    spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
+{{ include "fabric-fl.workload" (dict "Values" .Values "name" "contract") }}
       containers:
         - name: contract
-          image: {{ .Values.image }}
+          {{- include "fabric-fl.container" . | nindent 10 }}
           command: ["fl-chaincode"]
           env:
             - name: CHAINCODE_ID
@@ -38,12 +20,7 @@ spec:
             - {name: grpc, containerPort: 9999}
           readinessProbe:
             tcpSocket: {port: grpc}
-          resources:
-            requests: {cpu: 100m, memory: 128Mi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          {{- include "fabric-fl.partResources" .Values.contract | nindent 10 }}
           volumeMounts:
             - {name: tls, mountPath: /tls, readOnly: true}
       volumes:

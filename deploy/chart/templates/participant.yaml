@@ -1,91 +1,143 @@
-# One organisation takes part in one task. What the file needs stands in docs/kubernetes.md.
+{{- $organisation := .Values.organisation }}
+{{- $isStanding := include "fabric-fl.isStanding" . }}
+{{- $resources := .Values.resources | default (dict "requests" (dict "cpu" "1" "memory" "2Gi")) }}
+{{- if and $isStanding .Values.run }}
+{{- fail "`assignments` replaces `run`, but both are set. Remove `run`, or pass --set run=null." }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ .Values.organisation }}-participant
-  labels: {app: {{ .Values.organisation }}-participant}
-spec:
-  serviceName: {{ .Values.organisation }}-blobs
-  replicas: 1 # never two on one private folder
-  selector:
-    matchLabels: {app: {{ .Values.organisation }}-participant}
-  template:
-    metadata:
-      labels: {app: {{ .Values.organisation }}-participant}
-    spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      terminationGracePeriodSeconds: 10 # it may be ended at any moment, and goes on where it was
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      containers:
-        - name: participant
-          image: {{ .Values.image }}
-          # a StatefulSet starts again whatever ends, so the pod of a task that has ended stays until the next one
-          command: ["/bin/sh", "-c", 'fabric-fl participant run --wait "$@" && exec sleep infinity', "participant"]
-          args: {{ toJson .Values.run }}
-          env:
-            - {name: FABRIC_FL_PROFILE, value: /organisation}
-          resources:
-            requests: {cpu: "1", memory: 2Gi}
-          securityContext: &least
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+{{ include "fabric-fl.workload" (dict "Values" .Values "name" "participant" "security" (dict "fsGroupChangePolicy" "OnRootMismatch")) }}
+      {{- if $isStanding }}
+      shareProcessNamespace: true # The pod's first process then reaps the processes that ended jobs leave behind.
+      initContainers:
+        # The participant writes to its organisation's folder, but a Secret is read-only.
+        - name: folder
+          {{- include "fabric-fl.container" . | nindent 10 }}
+          command: ["/bin/sh", "-c", "mkdir -p /state/organisation && ln -sf /organisation/* /state/organisation"]
+          resources: {{ toJson $resources }}
           volumeMounts:
             - {name: organisation, mountPath: /organisation, readOnly: true}
+            - {name: state, mountPath: /state}
+      {{- else }}
+      terminationGracePeriodSeconds: 10 # The job can be killed at any moment, and continues where it stopped.
+      {{- end }}
+      containers:
+        - name: participant
+          {{- include "fabric-fl.container" . | nindent 10 }}
+          {{- if $isStanding }}
+          command: ["fabric-fl", "participant", "serve"]
+          args: ["--assignments", "/assignments/assignments.yaml", "--monitor", "0.0.0.0:9686"]
+          ports:
+            - {name: monitor, containerPort: 9686}
+          startupProbe: {tcpSocket: {port: monitor}, periodSeconds: 5, failureThreshold: 60}
+          readinessProbe: {httpGet: {path: /healthz, port: monitor}, timeoutSeconds: 5}
+          # This does not ask /healthz: a restart cures no outage of the peer, and would interrupt all training.
+          livenessProbe: {tcpSocket: {port: monitor}, timeoutSeconds: 5, failureThreshold: 6}
+          {{- else }}
+          # A StatefulSet restarts whatever ends, so the pod stays after its task has ended.
+          command: ["/bin/sh", "-c", 'fabric-fl participant run --wait "$@" && exec sleep infinity', "participant"]
+          args: {{ include "fabric-fl.run" . }}
+          {{- end }}
+          {{- include "fabric-fl.environment" . | nindent 10 }}
+          resources: {{ toJson $resources }}
+          volumeMounts:
+            - {name: organisation, mountPath: /organisation, readOnly: true}
+            {{- if .Values.data }}
             - {name: data, mountPath: /data, readOnly: true}
+            {{- end }}
             - {name: state, mountPath: /state}
             - {name: temporary, mountPath: /tmp}
-{{- if has "blobs" .Values.parts }}
+            {{- if $isStanding }}
+            - {name: assignments, mountPath: /assignments, readOnly: true} # With a subPath, changes would not arrive.
+            {{- end }}
+            {{- if .Values.companyCA }}
+            - {name: company-ca, mountPath: /company-ca, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+        {{- if has "store" .Values.parts }}
+        - name: store
+          {{- include "fabric-fl.container" . | nindent 10 }}
+          command: ["fabric-fl", "store", "serve"]
+          args: ["--listen", "0.0.0.0:7053", "--tls-cert", "/tls/tls.crt", "--tls-key", "/tls/tls.key"]
+          ports:
+            - {name: store, containerPort: 7053}
+          # It listens only after the peer has listed the members, so a liveness probe would restart it during outages.
+          readinessProbe: {tcpSocket: {port: store}, timeoutSeconds: 5}
+          {{- include "fabric-fl.environment" . | nindent 10 }}
+          {{- include "fabric-fl.partResources" .Values.store | nindent 10 }}
+          volumeMounts:
+            - {name: organisation, mountPath: /organisation, readOnly: true}
+            - {name: state, mountPath: /state, readOnly: true}
+            - {name: store-tls, mountPath: /tls, readOnly: true}
+            {{- if .Values.companyCA }}
+            - {name: company-ca, mountPath: /company-ca, readOnly: true}
+            {{- end }}
+        {{- end }}
+        {{- if has "blobs" .Values.parts }}
         - name: blobs
           image: nginxinc/nginx-unprivileged:stable-alpine
           ports:
             - {name: http, containerPort: 8080}
-          securityContext: *least
+          {{- include "fabric-fl.leastPrivilege" . | nindent 10 }}
           volumeMounts:
             - {name: state, mountPath: /usr/share/nginx/html, subPath: blobs, readOnly: true}
             - {name: served, mountPath: /tmp}
-{{- end }}
+        {{- end }}
       volumes:
         - name: organisation
           secret:
-            secretName: {{ .Values.organisation }}
+            secretName: {{ $organisation }}
             defaultMode: 0440
             items:
               - {key: connection.json, path: connection.json}
               - {key: participant.json, path: participant.json}
               - {key: cert.pem, path: msp/signcerts/cert.pem}
               - {key: priv_sk, path: msp/keystore/priv_sk}
+        {{- with .Values.data }}
         - name: data
-          persistentVolumeClaim: {claimName: {{ .Values.data }}, readOnly: true}
+          persistentVolumeClaim: {claimName: {{ quote . }}, readOnly: true}
+        {{- end }}
         - name: temporary
           emptyDir: {}
-{{- if has "blobs" .Values.parts }}
+        {{- if $isStanding }}
+        - name: assignments
+          configMap: {name: {{ $organisation }}-assignments}
+        {{- end }}
+        {{- with .Values.companyCA }}
+        - name: company-ca
+          configMap:
+            name: {{ quote .configMap }}
+            items:
+              - {key: {{ .key | default "ca.crt" | quote }}, path: ca.crt}
+        {{- end }}
+        {{- if has "store" .Values.parts }}
+        - name: store-tls
+          secret: {secretName: {{ $organisation }}-store, defaultMode: 0440}
+        {{- end }}
+        {{- if has "blobs" .Values.parts }}
         - name: served
           emptyDir: {}
-{{- end }}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+  serviceName: {{ $organisation }}-blobs # Kubernetes lets no upgrade change this.
   volumeClaimTemplates:
     - metadata:
-        name: state # the journals and keys of `private`, and `blobs`
+        name: state
       spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: {{ .Values.storage }}}
-{{- if has "blobs" .Values.parts }}
+        {{- include "fabric-fl.ifSet" (dict "storageClassName" .Values.storageClass) | nindent 8 }}
+{{- if $isStanding }}
 ---
-# Where the other organisations read what this one publishes, behind TLS of your own.
 apiVersion: v1
-kind: Service
+kind: ConfigMap
 metadata:
-  name: {{ .Values.organisation }}-blobs
-spec:
-  selector: {app: {{ .Values.organisation }}-participant}
-  ports:
-    - {name: http, port: 80, targetPort: http}
+  name: {{ $organisation }}-assignments
+data:
+  assignments.yaml: {{ toJson .Values.assignments }}
 {{- end }}

@@ -5,7 +5,8 @@ metadata:
   name: org1-assignments
 data:
   assignments.yaml: |
-    # Write your assignments here, as docs/participant.md describes.
+    schema: 1
+    assignments: [] # docs/participant.md describes the entries.
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -49,14 +50,18 @@ spec:
         - name: participant
           image: *image
           command: ["fabric-fl", "participant", "serve"]
-          args: ["--assignments", "/assignments/assignments.yaml", "--monitor", "0.0.0.0:9686"]
+          args: ["--assignments=/assignments/assignments.yaml", "--monitor=0.0.0.0:9686"]
           env: &environment
             - {name: FABRIC_FL_PROFILE, value: /state/organisation}
           ports:
             - {name: monitor, containerPort: 9686}
-          startupProbe: {tcpSocket: {port: monitor}, periodSeconds: 5, failureThreshold: 60}
-          readinessProbe: {httpGet: {path: /healthz, port: monitor}, timeoutSeconds: 5}
-          livenessProbe: {tcpSocket: {port: monitor}, timeoutSeconds: 5, failureThreshold: 6}
+          startupProbe:
+            httpGet: &health {path: /healthz, port: monitor, scheme: HTTP}
+            timeoutSeconds: 5
+            periodSeconds: 5
+            failureThreshold: 60
+          readinessProbe: {httpGet: *health, timeoutSeconds: 5}
+          livenessProbe: {httpGet: *health, timeoutSeconds: 5, failureThreshold: 12}
           resources: *resources
           securityContext: *least
           volumeMounts:

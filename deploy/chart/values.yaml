@@ -19,6 +19,8 @@ parts: []
 resources: {}
 extraVolumes: []
 extraVolumeMounts: []
+# A TLS Secret for the port `monitor`. Without one, other pods cannot read /metrics.
+monitorCertificate: ""
 
 # For the participant and the store.
 env: [] # [{name: https_proxy, value: "http://proxy.example:3128"}]

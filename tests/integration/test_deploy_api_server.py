@@ -49,7 +49,7 @@ class Cluster:
         )
 
     def objections(self, documents):
-        """Create these objects, and return the server's errors and warnings. A workload's template gets only warnings."""
+        """Create these objects, and return the server's errors and warnings, also those about pods' templates."""
         text = "\n".join(map(json.dumps, documents))
         done = self.kubectl("create", "--validate=strict", "--warnings-as-errors", "--filename", "-", text=text)
         assert bool(done.returncode) == bool(done.stderr)

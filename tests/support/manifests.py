@@ -40,12 +40,17 @@ parts: [store, contract, blobs]
 resources: {limits: {memory: 1Gi, nvidia.com/gpu: 1}}
 extraVolumes: [{name: scans, persistentVolumeClaim: {claimName: scans}}]
 extraVolumeMounts: [{name: scans, mountPath: /scans, readOnly: true}]
+monitorCertificate: monitor
 env: [{name: https_proxy, value: "http://proxy.example:3128"}]
 envFrom: [{secretRef: {name: bucket}}]
 companyCA: {configMap: authorities, key: bundle.pem}
 store:
   resources: {limits: {memory: 300Mi}}
-  service: {type: LoadBalancer, port: 443, annotations: {lb.example/scheme: tcp}, loadBalancerSourceRanges: [192.0.2.0/24]}
+  service:
+    type: LoadBalancer
+    port: 443
+    annotations: {lb.example/scheme: tcp}
+    loadBalancerSourceRanges: [192.0.2.0/24]
 contract:
   resources: {limits: {memory: 400Mi}}
 annotations: {owner.example/team: research}

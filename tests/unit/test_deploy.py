@@ -1,6 +1,6 @@
 """The Kubernetes manifests and Helm chart in deploy/: valid, least privilege, and equal to each other.
 
-`tests/integration/test_deploy_api_server.py` gives them to Kubernetes, and `test_deploy_processes.py` runs their commands.
+In tests/integration, `test_deploy_api_server.py` gives them to Kubernetes, and `test_deploy_processes.py` runs them.
 """
 
 import json

@@ -26,13 +26,20 @@ kind: StatefulSet
           {{- include "fabric-fl.container" . | nindent 10 }}
           {{- if $isStanding }}
           command: ["fabric-fl", "participant", "serve"]
-          args: ["--assignments", "/assignments/assignments.yaml", "--monitor", "0.0.0.0:9686"]
+          args:
+            - --assignments=/assignments/assignments.yaml
+            - --monitor=0.0.0.0:9686
+            {{- if .Values.monitorCertificate }}
+            - --certificate=/monitor-tls/tls.crt
+            - --key=/monitor-tls/tls.key
+            {{- end }}
           ports:
             - {name: monitor, containerPort: 9686}
-          startupProbe: {tcpSocket: {port: monitor}, periodSeconds: 5, failureThreshold: 60}
-          readinessProbe: {httpGet: {path: /healthz, port: monitor}, timeoutSeconds: 5}
-          # This does not ask /healthz: a restart cures no outage of the peer, and would interrupt all training.
-          livenessProbe: {tcpSocket: {port: monitor}, timeoutSeconds: 5, failureThreshold: 6}
+          {{- $health := toJson (dict "path" "/healthz" "port" "monitor" "scheme" (ternary "HTTP" "HTTPS" (empty .Values.monitorCertificate))) }}
+          startupProbe: {httpGet: {{ $health }}, timeoutSeconds: 5, periodSeconds: 5, failureThreshold: 60}
+          readinessProbe: {httpGet: {{ $health }}, timeoutSeconds: 5}
+          # A restart interrupts all training, so a busy pod gets two minutes to answer.
+          livenessProbe: {httpGet: {{ $health }}, timeoutSeconds: 5, failureThreshold: 12}
           {{- else }}
           # A StatefulSet restarts whatever ends, so the pod stays after its task has ended.
           command: ["/bin/sh", "-c", 'fabric-fl participant run --wait "$@" && exec sleep infinity', "participant"]
@@ -49,6 +56,9 @@ kind: StatefulSet
             - {name: temporary, mountPath: /tmp}
             {{- if $isStanding }}
             - {name: assignments, mountPath: /assignments, readOnly: true} # With a subPath, changes would not arrive.
+            {{- end }}
+            {{- if .Values.monitorCertificate }}
+            - {name: monitor-tls, mountPath: /monitor-tls, readOnly: true}
             {{- end }}
             {{- if .Values.companyCA }}
             - {name: company-ca, mountPath: /company-ca, readOnly: true}
@@ -104,6 +114,10 @@ kind: StatefulSet
         {{- if $isStanding }}
         - name: assignments
           configMap: {name: {{ $organisation }}-assignments}
+        {{- end }}
+        {{- with .Values.monitorCertificate }}
+        - name: monitor-tls
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
         {{- with .Values.companyCA }}
         - name: company-ca

@@ -43,7 +43,7 @@ _COMMANDS = {  # {heading in the help: {command: ("module:attribute", summary)}}
         "invite": ("fabric_fl.cli.join:invite", "Create an invitation file for a new organisation."),
         "join": ("fabric_fl.cli.join:join", "Join a network with an invitation file."),
         "consortium": ("fabric_fl.cli.consortium:consortium", "Admit members and vote on motions."),
-        "orderer": ("fabric_fl.cli.orderer:orderer", "Add, hand over and rejoin orderers."),
+        "orderer": ("fabric_fl.cli.site.orderer:orderer", "Add, hand over and rejoin orderers."),
         "channel": ("fabric_fl.cli.channel:channel", "Propose changes to the channel's certificates and addresses."),
         "store": ("fabric_fl.cli.store:store", "Move and serve your organisation's blob store."),
         "enroll": ("fabric_fl.cli.enroll:enroll", "Get a certificate from a Fabric CA."),

@@ -21,8 +21,8 @@ from pathlib import Path
 import click
 
 from fabric_fl import network as networks
-from fabric_fl.cli.network_backup import backup, restore
-from fabric_fl.cli.service.network import service
+from fabric_fl.cli.site.backup import backup, restore
+from fabric_fl.cli.site.service import service
 from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, aligned, with_output
@@ -560,7 +560,10 @@ def _print_status(now: networks.NetworkStatus) -> None:
         )
         for organisation in now.plan.members
     ]
-    for line in [*([*aligned(rows), ""] if not now.plan.guests else []), *aligned(rows_of_organisations)]:
+    for line in [
+        *([*aligned(rows), ""] if now.processes or not now.plan.guests else []),
+        *aligned(rows_of_organisations),
+    ]:
         click.echo(line)
     for finding in (*now.crashes, *now.jobs):
         click.echo(f"\nproblem  {finding.problem}\n         {with_runnable(finding.remedy)}")

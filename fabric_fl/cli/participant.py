@@ -23,7 +23,7 @@ from fabric_fl._command_text import command_line
 from fabric_fl._waivers import NOISY_MODEL, REVEALED_UPDATE
 from fabric_fl.cli.data import with_corrections, with_reading
 from fabric_fl.cli.participant_profile import COMMANDS
-from fabric_fl.cli.service.participant import prometheus, serve
+from fabric_fl.cli.site.participant import prometheus, serve
 from fabric_fl.cli.support.accept_option import with_accept
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.files import require_files

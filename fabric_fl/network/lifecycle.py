@@ -25,6 +25,7 @@ from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import ExternalChaincode, Plan, load, resolve_ports, save
 from fabric_fl.network.program import ProcessStatus
 from fabric_fl.network.runner import Runner, runner_of
+from fabric_fl.network.site.programs import ServiceSettings
 from fabric_fl.network.supervision import STOP_SECONDS
 from hlf.clientfiles import extend_path
 from hlf.osutil.ports import claim, is_free
@@ -244,6 +245,8 @@ def _up_as_guest(place: Home, requested: Plan, tell: Callable[[str], None]) -> R
                 f"directly or through `https_proxy`. Ask {guest.operator} whether it runs, or has moved.",
             )
         publish_addresses(plan, place, tell)
+        if ServiceSettings.load(place) is not None:
+            runner_of(place).run([])  # A guest has only the service's programs.
     return RunningNetwork(place.root, plan)
 
 

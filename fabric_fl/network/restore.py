@@ -21,6 +21,7 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.plan import Plan, load, load_requested
 from fabric_fl.network.runner import runner_of
+from fabric_fl.network.site.programs import SETTINGS_FILE, ServiceSettings
 
 
 @dataclass(frozen=True)
@@ -46,7 +47,8 @@ class Restored:
 def restore(folder: Path, home: str | Path = ".network", notify: Callable[[str], None] = lambda _: None) -> Restored:
     """Put a backup in place of the network in `home`, renew its certificates, and start it.
 
-    An orderer whose data the backup lacks stays out of the channel until `Members.follow` lets it rejoin.
+    An orderer whose data the backup lacks stays out of the channel until `Members.follow` lets it rejoin. If the
+    ledger itself goes back, the service's programs stay off until `network service` is run again.
 
     Raises:
         BackupError: There is no backup, it is of another network, or it would undo blocks that other members have.
@@ -81,7 +83,10 @@ def restore(folder: Path, home: str | Path = ".network", notify: Callable[[str],
         upgrade=False,
         tell=notify,
     )
-    return Restored(backup, running, kept)
+    restored = Restored(backup, running, kept)
+    if (service := ServiceSettings.load(backup.home)) is not None and not restored.has_gone_back:
+        service.save(place)
+    return restored
 
 
 def _check_target(home: Home, backup: Backup, plan: Plan) -> None:
@@ -110,6 +115,7 @@ def _put_in_place(home: Home, backup: Backup, plan: Plan) -> Path | None:
     try:
         shutil.rmtree(copy.root, ignore_errors=True)
         shutil.copytree(backup.home.root, copy.root, symlinks=True)
+        (copy.root / SETTINGS_FILE).unlink(missing_ok=True)  # Jobs and renewal would start with the first node.
     except OSError as error:
         raise BackupError(
             f"the backup cannot be copied: {error}", remedy="Correct the cause, and run the command again."

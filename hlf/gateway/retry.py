@@ -51,6 +51,8 @@ _PERMANENT_CODES = frozenset(
 )
 # The gateway reports both a chaincode's errors and a peer's own errors in this form.
 _RESPONSE = re.compile(r"chaincode response (\d+), (.*)", re.DOTALL)
+# An orderer's answer until it has joined the channel. The gateway gives up, but picks an orderer at random each time.
+_ORDERER_JOINING = "info=channel does not exist"
 _NO_PEERS = "no peers available to evaluate"
 _DENIED = ("access denied", "creator org unknown")
 _PEER_ERROR_PREFIXES = ("error in simulation", "make sure the chaincode", "endorsing with plugin failed")
@@ -268,6 +270,8 @@ def _is_final(error: GatewayError) -> bool:
 def _is_unavailable(error: GatewayError) -> bool:
     """Return whether the call failed because a server was unreachable, overloaded or not ready."""
     if error.grpc_code in _UNAVAILABLE_CODES or any(text in error.message for text in _TRANSIENT_MESSAGES):
+        return True
+    if isinstance(error, SubmitError) and _ORDERER_JOINING in error.message:
         return True
     if error.grpc_code is grpc.StatusCode.CANCELLED:
         return _CLOSED_HERE not in error.message

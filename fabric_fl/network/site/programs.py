@@ -16,7 +16,7 @@ from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 MONITOR, OFF = "127.0.0.1:9686", "off"
 """The usual address of /healthz and /metrics, and the value that turns them off."""
-_FILE = "service.json"
+SETTINGS_FILE = "service.json"
 
 
 @dataclass(frozen=True)
@@ -45,17 +45,19 @@ class ServiceSettings:
             NetworkError: The file is damaged.
         """
         try:
-            saved = json.loads((home.root / _FILE).read_text(encoding="utf-8"))
+            saved = json.loads((home.root / SETTINGS_FILE).read_text(encoding="utf-8"))
             return cls(**saved | {"writable": tuple(saved["writable"])})
         except FileNotFoundError:
             return None
         except (OSError, ValueError, LookupError, TypeError) as error:
             remedy = f"Delete it, and run {home.command('network', 'service')} again."
-            raise NetworkError(f"{home.root / _FILE} cannot be read: {error}", remedy=remedy) from error
+            raise NetworkError(f"{home.root / SETTINGS_FILE} cannot be read: {error}", remedy=remedy) from error
 
     def save(self, home: Home) -> None:
         """Write the settings, for their owner only: a proxy's address may contain a password."""
-        write_atomically(home.root / _FILE, json.dumps(asdict(self), indent=2) + "\n", mode=PRIVATE, durable=True)
+        write_atomically(
+            home.root / SETTINGS_FILE, json.dumps(asdict(self), indent=2) + "\n", mode=PRIVATE, durable=True
+        )
 
 
 def service_programs(home: Home, settings: ServiceSettings) -> list[Program]:

@@ -235,8 +235,9 @@ def test_a_configuration_error_has_its_own_code_and_is_not_retried(text, code):
     assert not is_doubtful(error)
 
 
-def test_a_busy_orderer_gets_the_same_transaction_again(transaction, server):
-    server.script["Submit"].append(Failure(grpc.StatusCode.ABORTED, "status=SERVICE_UNAVAILABLE"))
+@pytest.mark.parametrize("answer", ["status=SERVICE_UNAVAILABLE", "status=BAD_REQUEST, info=channel does not exist"])
+def test_a_busy_or_joining_orderer_gets_the_same_transaction_again(transaction, server, answer):
+    server.script["Submit"].append(Failure(grpc.StatusCode.ABORTED, answer))
     assert submit_until_committed(transaction, patient()).successful
     first, second = server.requests["Submit"]
     assert first == second

@@ -10,7 +10,7 @@ import click
 from fabric_fl.cli.support.following import follow_until_done, print_progress, with_no_wait
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import home_option, home_or_profile
-from fabric_fl.network.directory import shown
+from fabric_fl.network.directory import Home, shown
 
 
 @click.command()
@@ -42,6 +42,7 @@ def restore(folder: Path, no_wait: bool, home: Path, out: Output) -> None:
     their services do automatically.
     """
     from fabric_fl.network import restore as restoring
+    from fabric_fl.network.site.programs import ServiceSettings
 
     done = restoring.restore(folder, home, print_progress)
     profiles = done.network.profiles() if done.network.plan.here else []
@@ -53,6 +54,8 @@ def restore(folder: Path, no_wait: bool, home: Path, out: Output) -> None:
             "The ledger is back at that time. Before any job starts, replace each masked task that was running: "
             "`fabric-fl task next OLD NEW`, and `fabric-fl task cancel OLD`."
         )
+    if ServiceSettings.load(done.backup.home) is not None:
+        lines.append(f"{Home.at(home).command('network', 'service', '--install')} starts the service again.")
     if waits:
         lines.append("`fabric-fl consortium follow`, or the service, completes what is still waiting.")
     out.text("\n".join(lines), {"made": done.backup.made, "kept": done.kept and shown(done.kept), "waits": waits})

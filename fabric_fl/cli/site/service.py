@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.service.participant import require_pair, with_monitor
+from fabric_fl.cli.site.participant import require_pair, with_monitor
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import home_or_profile
 from fabric_fl.network.directory import Home, shown

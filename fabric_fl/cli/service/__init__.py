@@ -1,1 +1,0 @@
-"""The commands that keep a site running: `participant serve`, `participant prometheus` and `network service`."""

@@ -1,0 +1,1 @@
+"""Commands that operate a site: its service, standing participant, backups and orderer."""

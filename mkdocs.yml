@@ -74,6 +74,7 @@ nav:
       - Hyperledger Fabric:
           - operations.md
           - participant.md
+          - web-interface.md
           - existing-channel.md
           - companies.md
           - test-network.md

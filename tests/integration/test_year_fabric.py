@@ -1,0 +1,243 @@
+"""A year of five sites on Hyperledger Fabric, in network namespaces, with certificates that last seven minutes.
+
+The sites run the commands of docs/companies.md and docs/operations.md, and their services start every job. A script
+stands in for systemd. The tests build on each other, in the order of this file.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+from companies import FOUNDERS, Companies, Company
+from fabric_programs import needs_fabric
+from guard import VARIABLE
+from machines import machines, why_not
+from operators_page import blocks
+from standing import assign, write_data
+from waiting import wait_for
+
+import fl_chaincode
+from fabric_fl.network import orphans
+from fabric_fl.network.directory import Home
+
+_WHY_NOT = why_not()
+pytestmark = [
+    *needs_fabric,
+    pytest.mark.skipif(bool(_WHY_NOT), reason=f"several machines were not tried: {_WHY_NOT}"),
+    pytest.mark.timeout(1200),
+]
+
+TESTS = Path(__file__).parents[1]
+OWN = "--profile .network/$ORG"
+NEWCOMER, GUEST = "org4", "org5"
+EVERYBODY = (*FOUNDERS, NEWCOMER, GUEST)
+MASKED = {"masking": {"groups": 1}}
+STAND_INS = {
+    "install": 'cp "$3" "$HOME/unit"',
+    "systemctl": f"""[ "$1" = restart ] || exit 0
+cd "$(sed -n 's/^WorkingDirectory=//p' "$HOME/unit")"
+eval "set -- $(sed -n 's/^ExecStart=//p' "$HOME/unit")"
+env -i PATH=/usr/bin:/bin TMPDIR="${{TMPDIR:-/tmp}}" PYTHONPATH="$PYTHONPATH" {VARIABLE}="${VARIABLE}" "$@" \\
+    >> "$HOME/journal" 2>&1 < /dev/null &""",
+}
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Companies]:
+    programs = tmp_path_factory.mktemp("bin")
+    for name, script in STAND_INS.items():
+        (programs / name).write_text(f"#!/bin/sh\n{script}\n")
+        (programs / name).chmod(0o755)
+    with ExitStack() as stack:
+        hosts = stack.enter_context(machines(tmp_path_factory.mktemp("m"), [f"node.{n}.example" for n in EVERYBODY]))
+        made = Companies({name: Company(name, host) for name, host in zip(EVERYBODY, hosts, strict=True)})
+        for site in made.values():
+            site.variables |= {
+                "HOME": str(site.machine.folder),
+                "XDG_STATE_HOME": "",
+                "PATH": f"{programs}:{site.environment['PATH']}",
+                "PYTHONPATH": os.pathsep.join(filter(None, [f"{site.machine.folder}/lib", os.getenv("PYTHONPATH")])),
+                "FABRIC_FL_CERTIFICATE_MINUTES": "7",
+            }
+            stack.callback(site.shell, "fabric-fl network down", check=False)
+            stack.callback(site.end_jobs)
+        yield made
+
+
+def profile(site: Company) -> Path:
+    return site.machine.folder / ".network" / site.name
+
+
+def printed(command: str) -> str:
+    """Return the line of docs/operations.md that has this command, with a folder of the site as the backup's disk."""
+    page = (TESTS.parent / "docs" / "operations.md").read_text()
+    return re.findall(rf"^fabric-fl {command}.*$", page, re.MULTILINE)[0].replace("/mnt/", "$HOME/")
+
+
+def await_service(site: Company) -> None:
+    ask = "import urllib.request as r; print(r.build_opener(r.ProxyHandler({})).open('%s').read())"
+    script = f"python -c {shlex.quote(ask % 'http://127.0.0.1:9686/healthz')} || sleep 1"
+    wait_for(lambda: '"ledger":"ok"' in site.shell(script).stdout, 180)
+
+
+def agree_to_tasks(site: Company) -> None:
+    write_data(profile(site) / "data.npz", seed=int(site.name[-1]))
+    assign(profile(site), "{data: data.npz, creators: [Org1MSP, Org2MSP], privacy: plain}")
+    await_service(site)
+
+
+def create(site: Company, task: str, trainers: tuple[str, ...], **fields: object) -> None:
+    fields |= {"trainers": [f"Org{name[-1]}MSP" for name in trainers], "min_updates": len(trainers)}
+    program = f"import standing; standing.create('.network/{site.name}', {task!r}, **{fields!r})"
+    site.shell(f"PYTHONPATH={TESTS / 'support'}:$PYTHONPATH {sys.executable} -c {shlex.quote(program)}")
+
+
+def ask(site: Company, command: str) -> dict:
+    """Return a command's answer, or {} while the site's peer restarts."""
+    return json.loads(site.shell(f"fabric-fl {command} --format json {OWN} || sleep 1").stdout or "{}")
+
+
+def query(site: Company, *words: str):
+    """Return the contract's answer as soon as the site's peer gives one."""
+
+    def answer() -> list:
+        with suppress(AssertionError):
+            return [site.query(*words)]
+        return []
+
+    return wait_for(answer, 120)[0]
+
+
+def await_model(site: Company, task: str, number: int) -> dict:
+    """Wait until a task has the model of this number or a later one, and return its newest."""
+    return wait_for(lambda: (model := query(site, "models:Latest", task))["j"] >= number and model, 400, 1)
+
+
+def cut_power(site: Company) -> None:
+    home = Home.at(site.machine.folder / ".network")
+    while processes := orphans.find(home):
+        for process in processes:
+            with suppress(ProcessLookupError):
+                os.kill(process, signal.SIGKILL)
+
+
+def await_clean_doctor(site: Company) -> None:
+    """A renewal may be restarting a node, here or at another site."""
+    with suppress(AssertionError):
+        wait_for(lambda: not site.doctor(), 120, 2)
+        return
+    assert site.doctor() == [], site.name
+
+
+def test_three_companies_found_a_network_with_at_most_12_commands_and_4_files(sites: Companies) -> None:
+    steps = blocks("Founding", FOUNDERS)
+    assert sum(len(step.who) * step.script.count("fabric-fl ") for step in steps) <= 12
+    assert sum(len(step.who) * len(receivers) for step in steps for _, receivers in step.sent) <= 4
+
+    sites.carry_out("Founding")
+
+    for name in FOUNDERS:
+        agree_to_tasks(sites[name])
+    assert [each["member"] for each in ask(sites["org3"], "orderer list")] == list(FOUNDERS)
+
+
+def test_the_services_take_part_in_a_task_and_continue_it_after_a_power_cut(sites: Companies) -> None:
+    org1 = sites["org1"]
+    create(org1, "first", FOUNDERS, rounds=12)
+    assert await_model(org1, "first", 2)["j"] < 10
+
+    for name in FOUNDERS:
+        cut_power(sites[name])
+    for name in FOUNDERS:
+        sites[name].shell("systemctl restart fabric-fl.service")
+
+    assert await_model(org1, "first", 12)["included"] == ["Org1MSP", "Org2MSP", "Org3MSP"]
+
+
+def test_the_services_renew_their_certificates(sites: Companies) -> None:
+    for name in FOUNDERS:
+        log = sites[name].machine.folder / ".network" / "logs" / "renewal.log"
+        wait_for(lambda log=log, name=name: f"{name}/msp/signcerts" in log.read_text(), 420, 1)
+
+    for name in FOUNDERS:
+        await_clean_doctor(sites[name])
+
+
+def test_a_site_that_loses_its_disk_during_a_masked_task_is_restored_and_finishes_it(sites: Companies) -> None:
+    org1, org3 = sites["org1"], sites["org3"]
+    create(org1, "masked", FOUNDERS, rounds=25, **MASKED)
+    await_model(org1, "masked", 1)
+    org3.shell(printed("network backup"))
+    lost_at = await_model(org1, "masked", query(org1, "models:Latest", "masked")["j"] + 2)["j"]
+    cut_power(org3)
+    org3.shell("rm -rf .network network .local unit")
+    assert lost_at < 23
+
+    org3.shell(printed("network restore"))
+    org3.shell(printed("network service"))
+
+    assert await_model(org1, "masked", 25)["included"] == ["Org1MSP", "Org2MSP", "Org3MSP"]
+    await_clean_doctor(org3)
+
+
+def test_a_guest_joins_and_its_service_takes_part(sites: Companies) -> None:
+    guest = sites[GUEST]
+    sites.carry_out("Adding an organisation", **{"--host node.org4.example": "--guest", "org4": GUEST, "org1": "org3"})
+    guest.shell(printed("network service"))
+    agree_to_tasks(guest)
+
+    create(sites["org1"], "guest", (*FOUNDERS, GUEST))
+
+    assert "Org5MSP" in await_model(sites["org1"], "guest", 2)["included"]
+    assert [each["name"] for each in guest.status()["processes"]] == ["participant-org5", "renewal"]
+
+
+def test_the_companies_upgrade_one_after_the_other(sites: Companies) -> None:
+    for site in sites.values():  # What pip does with a new release.
+        copy = shutil.copytree(Path(fl_chaincode.__file__).parent, site.machine.folder / "lib" / "fl_chaincode")
+        (copy / "records.py").write_text((copy / "records.py").read_text() + "\nOF_A_LATER_RELEASE = True\n")
+
+    said = [sites[name].shell(printed("network upgrade")).stdout for name in FOUNDERS]
+
+    assert "needs 1 more of org2 and org3" in said[0]
+    assert "approved by org1, org2 and org3" in said[2]
+
+
+def test_the_founder_leaves_after_a_newcomer_has_added_an_orderer(sites: Companies) -> None:
+    org1, org2, org3, org4, _ = sites.values()
+    sites.carry_out("Adding an organisation")
+    org4.shell(printed("network service"))
+    agree_to_tasks(org4)
+    sites.carry_out("Handing over an orderer")
+
+    org1.shell(f"fabric-fl consortium leave --yes {OWN}")
+    votes = [site.begin(f"fabric-fl consortium dismiss Org1MSP {OWN}") for site in (org2, org3)]
+    for vote in votes:
+        assert (errors := vote.communicate(timeout=240)[1], vote.returncode) == (errors, 0)
+    org1.shell("fabric-fl network down --wipe")
+
+    wait_for(lambda: [each["member"] for each in ask(org4, "orderer list")] == ["org2", "org3", "org4"], 120)
+    create(org2, "last", EVERYBODY[1:], **MASKED)
+    assert len(await_model(org2, "last", 2)["included"]) == 4
+
+
+def test_in_the_end_doctor_is_clean_every_task_has_ended_and_the_audit_holds(sites: Companies) -> None:
+    org2, tasks = sites["org2"], ["first", "guest", "last", "masked"]
+    for name in EVERYBODY[1:]:
+        await_clean_doctor(sites[name])
+
+    for task in tasks:
+        org2.shell(f"fabric-fl audit export {task} {task}.tar {OWN}")
+        answer = json.loads(org2.shell(f"fabric-fl audit verify {task}.tar --format json").stdout)
+        assert answer["holds"], answer["findings"]
+        assert query(org2, "tasks:Head", task)["status"] == "finished"

@@ -10,7 +10,7 @@ from fabric_fl.network.consortium import Address, Consortium
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import NetworkChangedError
 from fabric_fl.network.membership.consortium_writer import render_consortium
-from fabric_fl.network.membership.joining import new_entry, open_ledger, write_consortium
+from fabric_fl.network.membership.joining import connect_as, new_entry, write_consortium
 from fabric_fl.network.plan import load_requested
 
 
@@ -51,7 +51,7 @@ def found(
         consortium = Consortium((entry,), ())
         write_consortium(file, render_consortium(consortium))
     running = lifecycle.up(consortium, home=home, engine="fabric", here=(entry.name,), listen=listen, tell=notify)
-    with open_ledger(place, entry.name) as ledger:
+    with connect_as(place, entry.name) as ledger:
         if all(each.msp_id != entry.msp_id for each in ledger.participants()):
             ledger.register(name)
     return running

@@ -25,7 +25,7 @@ from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import ExternalChaincode, Plan, load, resolve_ports, save
 from fabric_fl.network.program import ProcessStatus
 from fabric_fl.network.runner import Runner, runner_of
-from fabric_fl.network.site.programs import ServiceSettings
+from fabric_fl.network.site.programs import ServiceSettings, is_service_program
 from fabric_fl.network.supervision import STOP_SECONDS
 from hlf.clientfiles import extend_path
 from hlf.osutil.ports import claim, is_free
@@ -81,6 +81,7 @@ def up(
     any_ports: bool = False,
     listen: Mapping[int, Address] | None = None,
     upgrade: bool | None = None,
+    only_own_nodes: bool = False,
 ) -> RunningNetwork:
     """Start the network's processes that are not running yet, and wait until it can endorse transactions.
 
@@ -101,6 +102,7 @@ def up(
             added to those of earlier starts.
         upgrade: On Fabric, True approves the installed contract without waiting for other machines, and False never
             does. By default, it is approved if it is of a later release than the one that runs.
+        only_own_nodes: Whether to wait neither for other machines' peers nor for the service's programs.
 
     Raises:
         EngineError: The engine cannot run this network.
@@ -162,12 +164,14 @@ def up(
         chosen.bring_up(plan, place, programs, supervisor, tell, upgrade=upgrade)
         # An explicit upgrade waits only for members whose committed contract runs on this machine.
         without = _without_local_contract(plan, supervisor) if upgrade and plan.here else []
+        if only_own_nodes:
+            without += [each.msp_id for each in plan.consortium.organisations if each not in plan.organisations]
         readiness.wait_until_ready(place, plan, timeout_s, supervisor.startup_error, tell, without=without)
         if not without:
             readiness.init_consortium(place, plan)
         if plan.engine != DEVNET:
             _finish_on_fabric(place, plan, supervisor.startup_error, tell, upgrade=upgrade)
-        _wait_until_steady(place, supervisor)
+        _wait_until_steady(place, supervisor, only_nodes=only_own_nodes)
         if plan.engine == DEVNET and (peer := find_program("peer", environ)):  # Devnet does not add `peer` to `env`.
             for organisation in plan.organisations:
                 extend_path(place.organisation(organisation.name), [str(peer.parent)])
@@ -192,10 +196,14 @@ def _with_known_remedy(place: Home) -> Iterator[None]:
         raise
 
 
-def _wait_until_steady(place: Home, supervisor: Runner) -> None:
+def _wait_until_steady(place: Home, supervisor: Runner, *, only_nodes: bool) -> None:
     """Wait until each process that has crashed repeatedly runs steadily; raise `NotReadyError` if one crashes again."""
-    first = {process.name: process.pid for process in supervisor.processes()}
-    while names := crashes.crashing(place, processes := supervisor.processes()):
+
+    def watched() -> list[ProcessStatus]:
+        return [each for each in supervisor.processes() if not (only_nodes and is_service_program(each.name))]
+
+    first = {process.name: process.pid for process in watched()}
+    while names := crashes.crashing(place, processes := watched()):
         if again := [each for each in processes if each.name in names and not (0 < each.pid == first.get(each.name))]:
             finding = crashes.crash_findings(place, again)[0]
             raise NotReadyError(finding.problem, remedy=finding.remedy)

@@ -6,6 +6,7 @@ import itertools
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from fabric_fl.network.backup import Backup, network_digest
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.ledger import heights
 from fabric_fl.network.engine import choose_engine
-from fabric_fl.network.errors import BackupError
+from fabric_fl.network.errors import BackupError, NetworkError
 from fabric_fl.network.fabric import renewal
 from fabric_fl.network.fabric.engine import local_topology
 from fabric_fl.network.fabric.layout import Layout
@@ -44,11 +45,14 @@ class Restored:
         return self.backup.has_orderers or not self.network.plan.here
 
 
-def restore(folder: Path, home: str | Path = ".network", notify: Callable[[str], None] = lambda _: None) -> Restored:
+def restore(
+    folder: Path, home: str | Path = ".network", notify: Callable[[str], None] = lambda _: None, *, rewind: bool = False
+) -> Restored:
     """Put a backup in place of the network in `home`, renew its certificates, and start it.
 
     An orderer whose data the backup lacks stays out of the channel until `Members.follow` lets it rejoin. If the
-    ledger itself goes back, the service's programs stay off until `network service` is run again.
+    ledger itself goes back, the service's programs stay off until `network service` is run again. Between
+    companies, that needs `rewind`.
 
     Raises:
         BackupError: There is no backup, it is of another network, or it would undo blocks that other members have.
@@ -65,6 +69,8 @@ def restore(folder: Path, home: str | Path = ".network", notify: Callable[[str],
     environ = {**os.environ, "FABRIC_RUNTIME": plan.runtime}
     engine = None if plan.guests else choose_engine(plan.engine, environ, backup.home)[0]
     _check_target(place, backup, plan)
+    if backup.has_orderers and plan.here:
+        _check_rewinding(place, backup, plan, is_confirmed=rewind)
     lifecycle.down(place.root)
     kept = _put_in_place(place, backup, plan)
     if kept is not None:
@@ -81,6 +87,7 @@ def restore(folder: Path, home: str | Path = ".network", notify: Callable[[str],
         engine=plan.engine,
         chaincodes=requested.chaincodes,
         upgrade=False,
+        only_own_nodes=True,
         tell=notify,
     )
     restored = Restored(backup, running, kept)
@@ -92,21 +99,36 @@ def restore(folder: Path, home: str | Path = ".network", notify: Callable[[str],
 def _check_target(home: Home, backup: Backup, plan: Plan) -> None:
     if backup.folder.is_relative_to(home.root):
         raise BackupError(f"the backup is inside {shown(home.root)}", remedy="Move it to another folder first.")
+    if home.root.is_mount():
+        raise BackupError(
+            f"{shown(home.root)} is a mount point, which cannot be replaced", remedy="Mount the disk one folder above."
+        )
     has_keys = any(home.root.glob("*/msp/cacerts/*"))
     if has_keys and network_digest(home, plan) != backup.network and runner_of(home).is_running():
         raise BackupError(
             f"another network runs in {shown(home.root)}",
             remedy=f"Restore in a separate folder, or stop that network with {home.command('network', 'down')}.",
         )
-    if backup.has_orderers and plan.here:
-        own = tuple(f"-{name}" for name in plan.here)
-        others = {name: height for name, height in heights(backup.home, plan).items() if not name.endswith(own)}
-        if ahead := [name for name, height in others.items() if height > backup.height]:
-            raise BackupError(
-                f"{ahead[0]} has newer blocks than this backup, whose orderers would start a second chain",
-                remedy="All members stop their networks. You restore this backup, and each of the others then restores "
-                "one that is no newer.",
-            )
+
+
+def _check_rewinding(home: Home, backup: Backup, plan: Plan, *, is_confirmed: bool) -> None:
+    """Raise `BackupError` if the backup's orderers may start a second chain beside that of the other members."""
+    known = heights(backup.home, plan)
+    with suppress(NetworkError):  # The present folder, if it is intact, also knows the members that have joined since.
+        known |= heights(home, load(home))
+    own = tuple(f"-{name}" for name in plan.here)
+    if ahead := [name for name, height in known.items() if height > backup.height and not name.endswith(own)]:
+        raise BackupError(
+            f"{ahead[0]} has newer blocks than this backup, whose orderers would start a second chain",
+            remedy="Use a backup from a time when other members ran half of the orderers or more. Without one, all "
+            "members stop their networks, you restore this backup, and the others restore theirs, if no newer.",
+        )
+    if not is_confirmed:
+        raise BackupError(
+            "your site ran most of the orderers at this backup, so the ledger itself would go back to that time",
+            remedy="Ask the other members, also those that have joined since: their newer blocks would be lost. If "
+            "there are none, or all agree, repeat this command with --rewind.",
+        )
 
 
 def _put_in_place(home: Home, backup: Backup, plan: Plan) -> Path | None:

@@ -19,7 +19,7 @@ from fabric_fl.network.crashes import last_error
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NoNetworkError
 from fabric_fl.network.program import ProcessStatus, Program, program_environment
-from fabric_fl.network.site.programs import ServiceSettings, service_programs
+from fabric_fl.network.site.programs import ServiceSettings, is_service_program, service_programs
 from hlf.osutil.polling import poll_until
 
 STOP_SECONDS = 10  # between SIGTERM and SIGKILL
@@ -70,8 +70,8 @@ class Supervisor:
         ]
 
     def startup_error(self) -> str:
-        """Return an error message if one of the network's programs exits right after starting; otherwise ""."""
-        for process in self.processes():
+        """Return an error message if a node, contract or store exits right after starting; otherwise ""."""
+        for process in (each for each in self.processes() if not is_service_program(each.name)):
             if process.pid:
                 self._seen[process.name].add(process.pid)
             if process.state in ("BACKOFF", "FATAL") or len(self._seen[process.name]) >= _STARTS:

@@ -195,7 +195,13 @@ class Companies(dict[str, Company]):
     def create(self, task: str, members: Sequence[str], **changes: Any) -> None:
         """Create a task of these members in the first one's name."""
         msp_ids = [f"Org{name[-1]}MSP" for name in members]
-        specified = {"trainers": msp_ids, "k": len(members), "min_updates": len(FOUNDERS), **changes}
+        specified = {
+            "trainers": msp_ids,
+            "validators": msp_ids[:3],
+            "k": len(members),
+            "min_updates": len(FOUNDERS),
+            **changes,
+        }
         program = f"{HERE / 'coordinator_process.py'} .network/{members[0]} {task}"
         self[members[0]].shell(f"python {program} {shlex.quote(json.dumps(specified))}")
         for name in members:  # Their peers have the block a little later.

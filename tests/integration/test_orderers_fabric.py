@@ -96,6 +96,9 @@ def test_the_founder_starts_alone_and_is_told_that_one_orderer_is_too_few(sites:
     assert "holds another network" in org1.shell("fabric-fl network up --host localhost --name X", check=False).stderr
     assert "no member but org1 runs an orderer" in org1.shell("fabric-fl orderer remove", check=False).stderr
     assert "must take these over first" in org1.shell(f"fabric-fl consortium leave --yes {OWN}", check=False).stderr
+    org1.shell("fabric-fl network backup alone")
+    assert "with --rewind" in org1.shell("fabric-fl network restore alone", check=False).stderr
+    assert "The ledger is back" in org1.shell("fabric-fl network restore alone --rewind; rm -r .network.damaged").stdout
 
 
 def test_the_founder_of_two_is_restored_without_starting_a_second_chain(sites: Companies) -> None:
@@ -103,6 +106,7 @@ def test_the_founder_of_two_is_restored_without_starting_a_second_chain(sites: C
     admit(org1, org2)
     assert orderers(org1) == orderers(org2) == ["org1", "org2"]
     assert org2.doctor() == ["warning  members: the channel has two orderers: it stops when either fails"]
+    assert "peer0-org2 has newer blocks" in org1.shell("fabric-fl network restore alone --rewind", check=False).stderr
     org1.shell("fabric-fl network backup backup")
     org2.shell(f"fabric-fl participant register 'After the backup' {OWN}")
     org1.shell("fabric-fl network down; rm -r .network network")
@@ -139,6 +143,7 @@ def test_up_and_status_fail_while_a_copied_orderer_crashes_and_rejoin_cures_it(s
     assert (up.returncode, "orderer0-org3" in up.stderr, "fabric-fl orderer rejoin" in up.stderr) == (1, True, True)
     wait_for(lambda: "orderer0-org3 keeps crashing" in org3.shell("fabric-fl network status", check=False).stdout, 60)
     assert org3.shell("fabric-fl network status", check=False).returncode == 1
+    assert "no answer from orderer0-org3" in org1.shell("fabric-fl orderer rejoin", check=False).stderr
     with following(org1, org2):
         org3.shell("fabric-fl orderer rejoin")
     commits_without(org1, org3, "Rejoined")
@@ -167,9 +172,14 @@ def test_a_member_removes_its_orderer_and_needs_the_others_agreement_for_a_new_o
         org4.shell("fabric-fl orderer remove")
     assert "orderer0-org4" not in [process["name"] for process in org4.status()["processes"]]
 
+    taken = json.loads(org4.shell("fabric-fl orderer list --format json").stdout)[0]["address"].partition(":")[2]
+    before = (org4.machine.folder / "network" / "consortium.yaml").read_text()
+    assert org4.shell(f"fabric-fl orderer add --port {taken}", check=False).returncode == 1
+    assert (org4.machine.folder / "network" / "consortium.yaml").read_text() == before
+
     org4.shell(f"fabric-fl orderer add --port {port} --no-wait")
 
-    assert "fabric-fl orderer agree org4" in org2.shell(f"fabric-fl consortium follow --no-wait {OWN}").stderr
+    assert "fabric-fl orderer agree org4" in org2.shell(f"fabric-fl consortium follow {OWN}").stderr
     assert "fabric-fl orderer agree Org4MSP" in org3.shell(f"fabric-fl todo {OWN}").stdout
     assert orderers(org2) == ["org2", "org3"]
     finish(*(site.begin("fabric-fl orderer agree org4") for site in (org2, org3)))

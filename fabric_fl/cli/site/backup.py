@@ -32,10 +32,11 @@ def backup(folder: Path, home: Path, out: Output) -> None:
 
 @click.command()
 @click.argument("folder", type=click.Path(path_type=Path, file_okay=False))
+@click.option("--rewind", is_flag=True, help="Let the ledger between companies go back to the time of the backup.")
 @with_no_wait
 @home_option()
 @with_output
-def restore(folder: Path, no_wait: bool, home: Path, out: Output) -> None:
+def restore(folder: Path, rewind: bool, no_wait: bool, home: Path, out: Output) -> None:
     """Start this site from the backup in FOLDER, and catch up with the other members.
 
     The network's present folder is kept under another name. Your orderer rejoins once a majority has signed that, which
@@ -44,7 +45,7 @@ def restore(folder: Path, no_wait: bool, home: Path, out: Output) -> None:
     from fabric_fl.network import restore as restoring
     from fabric_fl.network.site.programs import ServiceSettings
 
-    done = restoring.restore(folder, home, print_progress)
+    done = restoring.restore(folder, home, print_progress, rewind=rewind)
     profiles = done.network.profiles() if done.network.plan.here else []
     waits = [line for profile in profiles for line in follow_until_done(profile, no_wait=no_wait)]
     made = datetime.datetime.fromisoformat(done.backup.made)

@@ -55,12 +55,14 @@ def agreement_to(
         return f"{error.message}. {error.remedy}"
     if has_declined and not (approval is not None and approval.reverses_refusal):
         return "your organisation has declined it."
-    mismatches = [each.mismatch(task, msp_id) for each in assignments]
+    mismatches = [each.mismatch(task) for each in assignments]
     if all(mismatches):
         reasons = "; ".join(f"entry {number} {why}" for number, why in enumerate(mismatches, 1))
         return f"nothing is assigned to it{f': {reasons}' if reasons else ''}."
     number = mismatches.index("")
     entry, digest = assignments[number], "" if approval is None else approval.digest
+    if msp_id in task.trainers and task.crossing is None and not (entry.options or entry.program):
+        return f"entry {number + 1} has no data to train on."
     if approvals.is_required:
         objection = "participant.json requires an approval of each task"
     elif entry.privacy is None:

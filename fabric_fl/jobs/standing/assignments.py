@@ -77,16 +77,14 @@ class Assignment:
     program: tuple[str, ...] = ()
     files: tuple[Path, ...] = ()
 
-    def mismatch(self, task: Task, msp_id: str) -> str:
-        """Return why this entry is not for a task of the organisation `msp_id`; "" if it is."""
+    def mismatch(self, task: Task) -> str:
+        """Return why this entry is not for a task; "" if it is."""
         if not any(fnmatchcase(name_of(task), pattern) for pattern in self.tasks):
             return "is for other tasks"
         if self.purpose is not None and task.purpose != self.purpose:
             return f"is for the purpose {self.purpose}"
         if self.creators and task.sponsor not in self.creators:
             return f"is for tasks of {listed(self.creators)}, not of {task.sponsor}"
-        if msp_id in task.trainers and task.crossing is None and not (self.options or self.program):
-            return "has no data to train on"
         return ""
 
 

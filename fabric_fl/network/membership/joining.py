@@ -102,7 +102,7 @@ def write_consortium(file: Path, text: str) -> None:
 
 
 @contextmanager
-def open_ledger(home: Home, member: str) -> Iterator[FLLedger]:
+def connect_as(home: Home, member: str) -> Iterator[FLLedger]:
     """Yield the ledger, connected as the local member with this short name."""
     from fabric_fl.ledger import FLLedger
 
@@ -323,7 +323,7 @@ class Newcomer:
                 tell=self._notify,
             )
         profile = self.profile(request)
-        with open_ledger(self._home, request.entry.name) as ledger:
+        with connect_as(self._home, request.entry.name) as ledger:
             ledger.register(request.name, contact=request.contact or None, admission=request.motion)
             if request.orderer is not None:
                 members = Members(profile, ledger, notify=self._notify)

@@ -558,6 +558,8 @@ class Members:
         late = [who for who, text in signatures.items() if not is_signed(text, change)]
         if late:
             return f"The channel has changed since {', '.join(late)} agreed, so they must agree again."
+        if motion.subject in now.orderer_organizations and len(now.orderer_organizations) == 2:
+            return "Only two members run orderers, so both must agree to a change of these, even the one that leaves."
         return "The channel's policy needs more signatures than there are votes: one more member must agree."
 
     def _add_member(self, motion: Motion) -> str:

@@ -59,6 +59,21 @@ class OrdererMotion:
         keys, wanted = {each.key for each in present}, {each.key for each in self.wanted}
         return keys != wanted and keys <= wanted | set(self.replaces)
 
+    def is_acceptable(self, root: bytes, listed: Sequence[Consenter]) -> bool:
+        """Return whether the member asks only for orderers that are its own, and for no more than one or than it has.
+
+        An orderer finds itself in the channel by its key. A certificate for another member's key would confuse it.
+
+        Args:
+            root: The root certificate of the member's CA.
+            listed: All consenters of the channel.
+        """
+        others = [each for each in listed if not each.is_issued_by(root)]
+        taken = {*(each.key for each in others), *(each.address for each in others)}
+        return len(self.wanted) <= max(1, len(listed) - len(others)) and all(
+            each.is_issued_by(root) and not {each.key, each.address} & taken for each in self.wanted
+        )
+
     @classmethod
     def of(cls, motion: Motion) -> Self | None:
         """Parse a motion; None if it is of another kind, is malformed, or lacks the vote of the member concerned."""

@@ -10,6 +10,8 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,7 +20,7 @@ from fabric_fl._text import listed
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.directory import Home
-from fabric_fl.network.errors import OrdererError
+from fabric_fl.network.errors import NotReadyError, OrdererError
 from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.config_signing import ChannelMembers, is_signed, sign
 from fabric_fl.network.fabric.consenters import Consenter, consenters_of, local_consenter
@@ -41,7 +43,7 @@ from hlf.profile import ConnectionProfile
 if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
 
-_JOIN_SECONDS = 60.0
+_JOIN_SECONDS, _ANSWER_SECONDS = 60.0, 10.0
 
 
 def can_change_orderers(plan: Plan) -> bool:
@@ -77,6 +79,7 @@ class Orderers:
         require_own_orderers(load(home))
         self._profile, self._ledger, self._home, self._notify = profile, ledger, home, notify
         self._me, self._layout = profile.msp_id, Layout.of(home)
+        self._mentioned: set[str] = set()
 
     def by_member(self) -> dict[str, list[Address]]:
         """Return the addresses of the channel's orderers, by the name of the member that runs them."""
@@ -123,7 +126,7 @@ class Orderers:
         """Delete the data of this member's orderers, so that `follow` brings them back with the others' blocks.
 
         Raises:
-            OrdererError: The member runs no orderer, or most of them.
+            OrdererError: The member runs no orderer or most of them, or too few of the others are running.
         """
         with locked_for_changes(self._home):
             own, orderers = self._own(), self._own_orderers()
@@ -134,6 +137,7 @@ class Orderers:
                     if orderers
                     else "`fabric-fl orderer add` adds one.",
                 )
+            self._require_other_orderers(orderers)
             runner = runner_of(self._home)
             with self._home.locked():
                 for orderer in orderers:
@@ -141,6 +145,27 @@ class Orderers:
                     runner.stop(orderer.name)
                     shutil.rmtree(self._layout.node(orderer.name) / "data", ignore_errors=True)
                     runner.restart(orderer.name)
+
+    def _require_other_orderers(self, own: Sequence[Orderer]) -> None:
+        """Raise `OrdererError` unless the other orderers can bring back this member's."""
+        network = open_network(self._home.root, "peer")
+        topology, channel = network.topology, network.plan.consortium.channel
+        others, majority = [each for each in topology.orderers if each not in own], len(topology.orderers) // 2 + 1
+
+        def is_running(orderer: Orderer) -> bool:
+            if len(others) < majority:  # They have no leader without this member's, and then deliver no block.
+                return can_reach(orderer.address, self._layout)
+            joiner = ChannelJoiner(network.tools, channel, self._home, time.monotonic() + _ANSWER_SECONDS, str)
+            with suppress(NotReadyError):
+                return joiner.height(topology.peers_of(self._own().name)[0], replace(topology, orderers=(orderer,))) > 0
+            return False
+
+        silent = [each.name for each in others if not is_running(each)]
+        if len(others) - len(silent) < min(len(others), majority):
+            raise OrdererError(
+                f"too few of the other orderers can bring yours back, because there is no answer from {listed(silent)}",
+                remedy="Nothing was deleted. Repeat this command when they run again.",
+            )
 
     def agree(self, who: str) -> list[Address]:
         """Vote for the orderer that a member, given by its name or MSP ID, wants to add, and return its address.
@@ -166,7 +191,10 @@ class Orderers:
         )
 
     def follow(self) -> list[str]:
-        """Advance every change of orderers by a step, and adopt those that are complete; return what each waits for."""
+        """Advance every change of orderers by a step, and adopt those that are complete; return what each waits for.
+
+        A motion that neither this member nor a majority has agreed to may never pass. It is only mentioned, once.
+        """
         with locked_for_changes(self._home):
             now = channel_config(self._profile)
             if self._me not in now.organizations:
@@ -175,7 +203,15 @@ class Orderers:
             self._continue_rejoining(now)
             self._join_channel(now)
             motions = self._ledger.motions()
-            return [self._advance(now, member, asked, motions) for member, asked in self._pending(now, motions)]
+            waits = []
+            for member, asked in self._pending(now, motions):
+                sentence = self._advance(now, member, asked, motions)
+                if self._agrees(member, asked, motions) or (asked.motion is not None and asked.motion.carried):
+                    waits.append(sentence)
+                elif asked.request_id not in self._mentioned:
+                    self._mentioned.add(asked.request_id)
+                    self._notify(sentence)
+            return waits
 
     def adopt(self, now: ChannelConfig) -> None:
         """Bring consortium.yaml and the local nodes into line with the channel's orderers. The caller has the lock."""
@@ -255,7 +291,7 @@ class Orderers:
         assert motion is not None
         what = f"The change of {member.name}'s orderers"
         change = channel.orderer_change(now, member.msp_id, asked.wanted)
-        added = [each.address for each in asked.wanted if each.key not in asked.replaces]
+        added = [each.address for each in asked.wanted if each not in self._listed(now, member)]
         has_signed = is_signed((motion.signatures or {}).get(self._me, ""), change)
         if not has_signed and self._agrees(member, asked, motions):
             if member.msp_id != self._me and (silent := [each for each in added if not can_reach(each, self._layout)]):
@@ -319,12 +355,14 @@ class Orderers:
 
     def _pending(self, now: ChannelConfig, motions: Sequence[Motion]) -> Iterator[tuple[Organisation, OrdererMotion]]:
         """Yield each member whose newest motion is valid and has yet to be carried out, with that motion."""
-        newest = newest_motions(motions)
+        newest, in_use = newest_motions(motions), set(load(self._home).consortium.addresses().values())
         for member in self._members(now):
             if (asked := newest.get(member.msp_id)) is None or not asked.is_pending(self._listed(now, member)):
                 continue
+            if in_use & (set(asked.addresses) - set(member.orderers)):
+                continue
             is_opposed = asked.motion is not None and self._me in (asked.motion.against or ())
-            if all(each.is_issued_by(self._root(member)) for each in asked.wanted) and not is_opposed:
+            if asked.is_acceptable(self._root(member), consenters_of(now.config)) and not is_opposed:
                 yield member, asked
 
     def _members(self, now: ChannelConfig) -> list[Organisation]:

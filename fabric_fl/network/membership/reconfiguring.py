@@ -27,27 +27,34 @@ def reconfigure(home: Home, change: Callable[[str], str], notify: Callable[[str]
     """Apply a change to the text of consortium.yaml, and run `network up` as before, but approve no upgrade.
 
     If the file is missing, it is generated from the network's saved settings. If it describes another network, it is
-    left unchanged, and the change applies only to those settings.
+    left unchanged, and the change applies only to those settings. If `up` rejects the change, the file is put back.
     """
     requested = load_requested(home)
     file = home.consortium_file
+    before = file.read_bytes() if file.exists() else render_consortium(requested.consortium).encode()
     if not file.exists():
         text = change(render_consortium(requested.consortium))
         file.parent.mkdir(exist_ok=True)
         write_atomically(file, text)
     elif load_consortium(file) == requested.consortium:
         text = change(read_text(file))
-        write_atomically(file, edit_text(file.read_bytes(), change))
+        write_atomically(file, edit_text(before, change))
     else:
         text = change(render_consortium(requested.consortium))
         notify(f"{shown(file)} is not this network's and stays as it is. Change the file that is.")
-    lifecycle.up(
-        read_consortium(text),
-        home=home.root,
-        engine=requested.engine,
-        memory=requested.memory,
-        chaincodes=requested.chaincodes,
-        here=requested.here,
-        upgrade=False,
-        tell=notify,
-    )
+    try:
+        lifecycle.up(
+            read_consortium(text),
+            home=home.root,
+            engine=requested.engine,
+            memory=requested.memory,
+            chaincodes=requested.chaincodes,
+            here=requested.here,
+            upgrade=False,
+            only_own_nodes=True,
+            tell=notify,
+        )
+    except BaseException:
+        if load_requested(home).consortium == requested.consortium and file.read_bytes() != before:
+            write_atomically(file, before)
+        raise

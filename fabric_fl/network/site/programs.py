@@ -17,6 +17,7 @@ from hlf.osutil.atomic_write import PRIVATE, write_atomically
 MONITOR, OFF = "127.0.0.1:9686", "off"
 """The usual address of /healthz and /metrics, and the value that turns them off."""
 SETTINGS_FILE = "service.json"
+_PARTICIPANT, _RENEWAL = "participant-", "renewal"
 
 
 @dataclass(frozen=True)
@@ -60,6 +61,11 @@ class ServiceSettings:
         )
 
 
+def is_service_program(name: str) -> bool:
+    """Return whether a process is one of `service_programs`, on which no node depends."""
+    return name == _RENEWAL or name.startswith(_PARTICIPANT)
+
+
 def service_programs(home: Home, settings: ServiceSettings) -> list[Program]:
     """Return the standing participant of each organisation on this machine, and the renewal of certificates.
 
@@ -74,7 +80,7 @@ def service_programs(home: Home, settings: ServiceSettings) -> list[Program]:
     serve = (sys.executable, "-m", "fabric_fl.cli", "participant", "serve")
     participants = [
         Program(
-            f"participant-{name}",
+            _PARTICIPANT + name,
             (*serve, "--profile", name, "--monitor", *((OFF,) if number else (settings.monitor, *tls))),
             environment,
         )
@@ -82,5 +88,5 @@ def service_programs(home: Home, settings: ServiceSettings) -> list[Program]:
     ]
     return [
         *participants,
-        Program("renewal", (sys.executable, "-m", "fabric_fl.network.site.renewing"), environment),
+        Program(_RENEWAL, (sys.executable, "-m", "fabric_fl.network.site.renewing"), environment),
     ]

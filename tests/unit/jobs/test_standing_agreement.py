@@ -113,7 +113,7 @@ def test_the_first_entry_for_a_task_decides(tmp_path):
 
 def test_an_entry_without_data_only_validates(tmp_path):
     entry, record = "{creators: [Org1MSP], privacy: plain}", task(validators=["Org1MSP", "Org2MSP", "Org4MSP"])
-    assert "has no data to train on" in decide(tmp_path, record, entry)
+    assert "has no data to train on" in decide(tmp_path, record, entry, RULE % "plain")
     assert command_of("t1", decide(tmp_path, record, entry, me="Org4MSP"))[-2:] == ("t1", "--without-data")
 
 

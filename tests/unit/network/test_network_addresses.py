@@ -137,11 +137,17 @@ def test_a_peer_finds_an_orderer_under_each_of_its_former_addresses(home):
     ]
 
 
-def test_the_number_of_orderers_cannot_change_with_a_move(home):
-    up(home, planned())
+def test_the_number_of_orderers_can_change_only_in_a_network_of_several_machines(home):
+    several, one = Home.at(home.root / "several"), Home.at(home.root / "one")
+    for place, here in ((several, ("org1",)), (one, ())):
+        place.root.mkdir()
+        up(place, replace(planned(), here=here))
 
+    up(several, planned(org2={"orderers": ()}))
+
+    assert list(load(several).consortium.ordering) == [Address("localhost", 7050)]
     with pytest.raises(NetworkChangedError, match=r"org2\.orderers was localhost:7060, now empty"):
-        up(home, planned(org2={"orderers": ()}))
+        up(one, replace(planned(org2={"orderers": ()}), here=()))
 
 
 def test_the_nodes_get_the_proxy_for_the_members_that_need_it_until_it_is_emptied(home, monkeypatch):

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 from peer_program import Peers
+from raft_channels import block_with, channel_with, new_orderer
 
-from fabric_fl.network import Consortium, NotReadyError
+from fabric_fl.network import Consortium, NotReadyError, Plan
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.deployment import Deployment, package_of
@@ -15,6 +16,7 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import package
 from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Topology, local_ports
+from fabric_fl.network.plan import save
 from fabric_fl.network.program import program_environment
 
 
@@ -177,19 +179,23 @@ def test_a_program_that_says_no_version_is_refused(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("script", "calls"),
-    [
-        ("""echo "Status: 200"; echo '{"name": "fl"}'""", ["list"]),
-        ("""case "$*" in *"channel list"*) echo "Status: 404";; *) echo "Status: 201";; esac""", ["list", "join"]),
-    ],
+    ("status", "must_rejoin", "calls", "has_joined"),
+    [(200, False, ["list"], True), (404, False, ["list", "join"], True), (404, True, ["list"], False)],
 )
-def test_orderer_joins_the_channel_only_if_it_has_not_joined(script, calls, home):
+def test_orderer_joins_the_channel_unless_it_has_joined_or_must_rejoin(status, must_rejoin, calls, has_joined, home):
+    script = f"""case $2 in list) echo "Status: {status}";; *) echo "Status: 201";; esac; echo '{{"name": "fl"}}'"""
     tools = program(home.root, "osnadmin", f'echo "$2" >> {home.root}/calls; {script}')
-    consortium = Consortium.default(1)
-    topology = Topology.of(consortium, dict.fromkeys(local_ports(consortium), 20_000))
+    consortium, layout = Consortium.default(1), Layout.of(home)
+    (orderer,) = Topology.of(consortium, dict.fromkeys(local_ports(consortium), 20_000)).orderers
+    consenter = new_orderer("A", str(orderer.address))
+    save(home, Plan("fabric", consortium), Plan("fabric", consortium))
+    (layout.node(orderer.name) / "tls").mkdir(parents=True)
+    (layout.node(orderer.name) / "tls" / "server.crt").write_text(consenter.certificate)
+    layout.genesis.write_bytes(block_with(channel_with(A=[consenter])))
+    if must_rejoin:
+        layout.rejoin_mark(orderer.name).touch()
 
-    ChannelJoiner(tools, "fl", home, time.monotonic() + 5, lambda: "").orderer(topology.orderers[0])
-
+    assert ChannelJoiner(tools, "fl", home, time.monotonic() + 5, lambda: "").orderer(orderer) == has_joined
     assert (home.root / "calls").read_text().split() == calls
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Self, TypeVar
@@ -47,6 +48,11 @@ class Address:
         """Parse "host:port". Raises `ValueError` if the port is not a number."""
         host, _, port = text.rpartition(":")
         return cls(host, int(port))
+
+    @property
+    def is_valid(self) -> bool:
+        """Whether it has a well-formed host name and a port from 1 to 65535, so that other machines can use it."""
+        return re.fullmatch(HOST_AND_PORT, str(self)) is not None and 0 < self.port < 2**16
 
 
 @dataclass(frozen=True)

@@ -60,8 +60,8 @@ def consenters_of(config: configtx_pb2.Config, root: bytes | None = None) -> lis
     `root` must therefore be the certificate that this machine stored when the organisation joined.
     """
     with raft_consenters(with_change(config, lambda _: None)) as listed:
-        found = [Consenter(Address(each.host, each.port), each.server_tls_cert.decode()) for each in listed]
-    return [each for each in found if root is None or each.is_issued_by(root)]
+        consenters = [Consenter(Address(each.host, each.port), each.server_tls_cert.decode()) for each in listed]
+    return [each for each in consenters if root is None or each.is_issued_by(root)]
 
 
 def local_consenter(orderer: Orderer, layout: Layout) -> Consenter:

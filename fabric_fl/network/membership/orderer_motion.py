@@ -8,9 +8,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Self
 
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.consenters import Consenter
 from fl_chaincode.records import ORDERERS, Motion
+
+_BAD_CERTIFICATE = (x509.InvalidVersion, UnsupportedAlgorithm)
+_MALFORMED = (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError, *_BAD_CERTIFICATE)
 
 
 @dataclass(frozen=True)
@@ -71,9 +77,10 @@ class OrdererMotion:
             )
             parsed = cls(motion.subject, int(record["number"]), wanted, tuple(map(str, record["replaces"])), motion)
             is_distinct = len({each.key for each in wanted}) == len(set(parsed.addresses)) == len(wanted)
-        except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
+        except _MALFORMED:
             return None
-        return parsed if is_distinct else None
+        is_valid = isinstance(record["orderers"], list) and all(each.is_valid for each in parsed.addresses)
+        return parsed if is_distinct and is_valid else None
 
 
 def newest_motions(motions: Iterable[Motion]) -> dict[str, OrdererMotion]:

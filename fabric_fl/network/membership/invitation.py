@@ -202,9 +202,9 @@ class Request:
             entry = _parse_entry(record["entry"])
             names = ("invitation", "name", "contact", "root", *(["pinned"] if isinstance(entry, Guest) else []))
             port = record["entry"].get("orderer_port")
-            orderer = Address(entry.peers[0].host, int(port)) if port and isinstance(entry, Organisation) else None
+            orderer = None if port is None or isinstance(entry, Guest) else _orderer_of(entry, port)
             request = cls(entry=entry, orderer=orderer, **{name: _require_string(record[name]) for name in names})
-        except (TypeError, LookupError, OverflowError, ValueError, AttributeError) as error:
+        except (TypeError, LookupError, ValueError, AttributeError) as error:
             raise InvitationError(_CHANGED) from error
         if not re.fullmatch("[0-9a-f]{64}", request.invitation):  # it becomes part of a path
             raise InvitationError(_CHANGED)
@@ -272,6 +272,13 @@ def _require_string(value: Any) -> str:
     if not isinstance(value, str):
         raise TypeError(value)
     return value
+
+
+def _orderer_of(entry: Organisation, port: Any) -> Address:
+    address = Address.parse(f"{entry.peers[0].host}:{port!r}")
+    if not address.is_valid:
+        raise ValueError(address)
+    return address
 
 
 def _parse_entry(entry: Any) -> Organisation | Guest:

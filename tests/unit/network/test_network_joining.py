@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import datetime
 import hashlib
 import json
@@ -13,7 +14,7 @@ from fabric_fl.network import Address, Consortium, Organisation
 from fabric_fl.network.consortiumfile import read_consortium
 from fabric_fl.network.errors import ConsortiumError, InvitationError
 from fabric_fl.network.membership.address_check import newcomer_addresses, reject_private_addresses
-from fabric_fl.network.membership.consortium_writer import render_consortium, with_member, without_member
+from fabric_fl.network.membership.consortium_writer import render_consortium, with_member, with_orderers, without_member
 from fabric_fl.network.membership.invitation import Invitation, Request, six_words
 from fabric_fl.network.membership.joining import msp_id_of, short_name
 from hlf.devnet.identity import Organization
@@ -89,6 +90,65 @@ def test_invitation_and_request_are_not_mistaken_for_each_other(invitation: Invi
         Invitation.from_bytes(request_.text.encode())
 
 
+def test_an_invitation_of_an_earlier_release_opens_and_keeps_its_digest() -> None:
+    administrator = Organization.create("org1", "Org1MSP").admin
+    fields = dict.fromkeys(("guest", "host", "contact", "consortium", "genesis", "home", "model", "page", "nonce"), "x")
+    fields |= {"schema": 1, "kind": "invitation", "ends": "2026-12-22", "engine": "fabric", "parts": []}
+    fields |= {"msp_id": "Org1MSP", "certificate": administrator.identity.certificate_pem.decode()}
+
+    def file(signature: bytes) -> bytes:
+        signed = fields | {"signature": base64.b64encode(signature).decode()}
+        return json.dumps(signed, sort_keys=True, separators=(",", ":")).encode()
+
+    content = file(administrator.sign(file(b"")))
+    opened = Invitation.from_bytes(content)
+
+    assert (opened.wants_orderer, opened.orderers) == (False, ())
+    assert opened.digest == hashlib.sha256(content).hexdigest()
+
+
+def test_the_signature_of_an_invitation_covers_its_orderers(invitation: Invitation) -> None:
+    made = replace(invitation, config="YmxvY2s=", wants_orderer=True, orderers=("old.example:7050",))
+    made = made.signed(Organization.create("org1", "Org1MSP").admin)
+    record = json.loads(made.to_bytes())
+
+    assert Invitation.from_bytes(made.to_bytes()) == made
+    assert (record["schema"], record["wants_orderer"], record["orderers"]) == (2, True, ["old.example:7050"])
+    for change in ({"wants_orderer": False}, {"orderers": []}, {"orderers": 1}):
+        with pytest.raises(InvitationError, match="has been changed"):
+            Invitation.from_bytes(json.dumps(record | change).encode())
+
+
+def test_a_request_without_an_orderer_has_the_text_of_earlier_releases() -> None:
+    text = (
+        '{"contact":"","entry":{"blobs":"https://blobs.st-lukas.example","ca":"node.st-lukas.example:7054",'
+        '"chaincode":"node.st-lukas.example:7052","msp_id":"StLukasMSP","name":"st-lukas",'
+        '"peers":["node.st-lukas.example:7051"]},'
+        f'"invitation":"{"0" * 64}","kind":"request","name":"St. Lukas","root":"","schema":1}}'
+    )
+    request = Request("0" * 64, "St. Lukas", "", ENTRY)
+
+    assert (request.text, Request.from_text(text)) == (text, request)
+
+
+def test_a_request_names_only_the_port_of_its_orderer_and_the_six_words_cover_it(request_: Request) -> None:
+    request = replace(request_, orderer=Address("node.st-lukas.example", 7050))
+    record = json.loads(request.text)
+
+    assert (record["schema"], record["entry"]["orderer_port"]) == (2, 7050)
+    assert Request.from_text(request.text) == request
+    assert request.words != request_.words
+
+
+@pytest.mark.parametrize("port", [-1, 0, 65536, 7050.5, True, "elsewhere.example:7050", [7050], float("inf")])
+def test_a_request_whose_orderer_has_no_valid_port_is_rejected(request_: Request, port: object) -> None:
+    record = json.loads(request_.text)
+    record["entry"]["orderer_port"] = port
+
+    with pytest.raises(InvitationError, match="has been changed"):
+        Request.from_text(json.dumps(record))
+
+
 def test_six_words_depend_on_both_invitation_and_request(request_: Request) -> None:
     others = [replace(request_, invitation="0" * 64), replace(request_, entry=replace(ENTRY, blobs=None))]
 
@@ -148,6 +208,47 @@ def test_adding_and_removing_a_member_preserves_the_files_comments() -> None:
     assert grown.startswith(PEOPLES_FILE.partition("\n\n")[0])
     assert grown.endswith(PEOPLES_FILE.partition("\n\n")[2])
     assert without_member(grown, "st-lukas") == PEOPLES_FILE
+
+
+ORDERING_MEMBERS = """\
+schema: 1
+channel: fl
+organisations:
+- name: a   # the founder
+  msp_id: AMSP
+  peers: [a.example:7051]
+  ca: a.example:7054
+  chaincode: a.example:7052
+{a}# joined in May
+- name: b
+  msp_id: BMSP
+  peers: [b.example:7051]
+  ca: b.example:7054
+  chaincode: b.example:7052
+{b}"""
+FOUNDER_ORDERS = ORDERING_MEMBERS.format(a="  orderers: [a.example:7050]\n", b="")
+HANDOVER = {"a": (), "b": (Address("b.example", 7050),)}
+
+
+def test_handing_over_an_orderer_changes_only_those_lines() -> None:
+    handed = ORDERING_MEMBERS.format(a="", b="  orderers: [b.example:7050]\n")
+
+    assert with_orderers(FOUNDER_ORDERS, HANDOVER) == with_orderers(FOUNDER_ORDERS.rstrip(), HANDOVER) == handed
+    assert with_orderers(handed, HANDOVER) == with_orderers(handed, {"unknown": ()}) == handed
+
+
+def test_orderers_that_are_listed_on_several_lines_are_handed_over_too() -> None:
+    text = ORDERING_MEMBERS.format(a="  orderers:\n    - a.example:7050\n", b="")
+
+    assert {each.name: each.orderers for each in read_consortium(with_orderers(text, HANDOVER)).members} == HANDOVER
+
+
+@pytest.mark.parametrize(
+    ("orderers", "why"), [({"b": (Address("b.example", 7051),)}, "b.example:7051"), ({"a": ()}, "orderers")]
+)
+def test_an_orderer_cannot_take_an_address_in_use_and_the_last_one_cannot_go(orderers, why: str) -> None:
+    with pytest.raises(ConsortiumError, match=why):
+        with_orderers(FOUNDER_ORDERS, orderers)
 
 
 def test_a_consortium_file_in_flow_style_is_rewritten() -> None:

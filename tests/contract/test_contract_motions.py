@@ -168,7 +168,7 @@ def test_retracting_or_opposing_removes_the_members_signature(scenario):
         assert "signatures" not in scenario.call(ORG1, back, "m")
 
 
-def test_only_motions_on_channel_membership_take_signatures_and_attachments(scenario):
+def test_only_motions_that_change_the_channel_take_signatures_and_attachments(scenario):
     for name in ("attachment", "signature"):
         scenario.refused("FL-JSON-FIELD", ORG1, "consortium:Vote", order("add", ORG4) | {name: "x"})
 
@@ -213,3 +213,52 @@ def test_a_dismissed_organisation_is_removed_and_suspended(scenario):
     assert members(scenario) == [ORG1, ORG2, ORG3]
     assert scenario.read("participants:Read", ORG4)["suspended_by"] == "consortium"
     scenario.carry("dismiss", ORG5, "unknown")  # on the channel, and never registered
+
+
+def test_only_members_propose_and_vote_on_orderers(scenario):
+    asked = order("orderers", ORG2) | {"attachment": "wanted"}
+    scenario.refused("FL-CONSORTIUM-OUTSIDE", ORG4, "consortium:Vote", order("orderers", ORG4))
+    scenario.refused("FL-JSON-FIELD", ORG2, "consortium:Vote", asked | {"operator": ORG1})
+    scenario.refused("FL-ARGUMENT-INVALID", ORG2, "consortium:Vote", order("orderers", "a/b"))
+
+    assert not scenario.call(ORG2, "consortium:Vote", asked)["carried"]
+
+    scenario.refused("FL-CONSORTIUM-OUTSIDE", ORG4, "consortium:Vote", asked)
+    scenario.refused("FL-CONFLICT", ORG1, "consortium:Vote", asked | {"attachment": "others"})
+    scenario.refused("FL-CONFLICT", ORG1, "consortium:Vote", asked | {"kind": "dismiss"})
+
+
+def test_a_carried_motion_on_orderers_writes_only_itself_and_takes_signatures_for_each_step(scenario):
+    asked = order("orderers", ORG2) | {"attachment": "wanted"}
+    scenario.call(ORG2, "consortium:Vote", asked | {"signature": "remove"})
+
+    assert scenario.call(ORG1, "consortium:Vote", asked | {"signature": "remove"})["carried"]
+
+    assert list(scenario.last.state.writes) == ["motion/m"]
+    scenario.call(ORG3, "consortium:Vote", asked | {"signature": "add"})
+    later = scenario.call(ORG2, "consortium:Vote", asked | {"signature": "add"})
+    assert (later["votes"], later["signatures"]) == ([ORG1, ORG2], {ORG1: "remove", ORG2: "add", ORG3: "add"})
+
+
+def test_a_motion_on_orderers_admits_no_organisation(scenario):
+    scenario.carry("orderers", ORG5)
+    scenario.refused("FL-MOTION-VOID", ORG5, "participants:Register", {"name": "x", "admission": "m"})
+
+
+@pytest.mark.parametrize(
+    ("vote", "written"),
+    [
+        (
+            order("add", ORG4),
+            b'{"carried":false,"kind":"add","request_id":"m","schema":1,"subject":"Org4MSP","votes":["Org1MSP"]}',
+        ),
+        (
+            order("admit", ORG5) | {"attachment": "a", "signature": "s"},
+            b'{"attachment":"a","carried":false,"kind":"admit","request_id":"m","schema":1,'
+            b'"signatures":{"Org1MSP":"s"},"subject":"Org5MSP","votes":["Org1MSP"]}',
+        ),
+    ],
+)
+def test_votes_of_earlier_releases_write_the_same_bytes(scenario, vote, written):
+    scenario.call(ORG1, "consortium:Vote", vote)
+    assert scenario.last.state.writes == {"motion/m": written}

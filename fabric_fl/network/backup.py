@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from fabric_fl.network.devnet import DEVNET
 from fabric_fl.network.directory import Home, shown
@@ -35,6 +35,7 @@ from hlf.osutil.atomic_write import write_atomically
 from hlf.profile import ParticipantFile, ProfileError
 
 _SCHEMA = 1
+_FIELDS = {"made": str, "network": str, "height": int, "has_orderers": bool}
 _CURRENT, _PARTIAL, _PREVIOUS = "current", "partial", "previous"
 _DATABASES = (".db", ".sqlite")
 _DATABASE_LOGS = tuple(f"{database}-{log}" for database in _DATABASES for log in ("wal", "shm", "journal"))
@@ -73,17 +74,23 @@ class Backup:
         """Return the complete backup in a folder, or None.
 
         Raises:
-            BackupError: Its backup.json is damaged, or of a later release.
+            BackupError: Its backup.json cannot be read, is damaged, or is of a later release.
         """
         for path in (folder / name / "backup.json" for name in (_CURRENT, _PREVIOUS)):
-            if path.exists():
-                try:
-                    record = json.loads(path.read_text())
-                    if record.pop("schema") == _SCHEMA:
-                        return cls(path.parent, **record)
-                except (ValueError, KeyError, TypeError, AttributeError) as error:
-                    raise BackupError(f"{shown(path)} is damaged", remedy="Use another backup.") from error
-                raise BackupError("a later release made this backup", remedy="Install that release of fabric-fl.")
+            try:
+                record = json.loads(path.read_text())
+                if record.pop("schema") != _SCHEMA:
+                    raise BackupError("a later release made this backup", remedy="Install that release of fabric-fl.")
+                _check_fields(record)
+            except (FileNotFoundError, NotADirectoryError):
+                continue
+            except OSError as error:
+                raise BackupError(
+                    f"the backup cannot be read: {error}", remedy="Check its disk and its owner."
+                ) from error
+            except (ValueError, KeyError, TypeError, AttributeError) as error:
+                raise BackupError(f"{shown(path)} is damaged", remedy="Name another backup folder.") from error
+            return cls(path.parent, **record)
         return None
 
     def save(self) -> None:
@@ -137,6 +144,12 @@ def network_digest(home: Home, plan: Plan) -> str:
     return hashlib.sha256(b"".join(path.read_bytes() for path in sorted(folder.glob("cacerts/*")))).hexdigest()
 
 
+def _check_fields(record: dict[str, Any]) -> None:
+    if {name: type(value) for name, value in record.items()} != _FIELDS:
+        raise TypeError(record)
+    datetime.datetime.fromisoformat(record["made"])
+
+
 def _earlier_backup(folder: Path, home: Home, identity: str) -> Backup | None:
     earlier, remedy = Backup.find(folder), "Name a new folder, on another disk."
     if folder.is_relative_to(home.root):
@@ -144,7 +157,9 @@ def _earlier_backup(folder: Path, home: Home, identity: str) -> Backup | None:
     if earlier is not None and earlier.network != identity:
         raise BackupError(f"{shown(folder)} holds the backup of another network or member", remedy=remedy)
     names = {path.name for path in folder.glob("*")} - {"lost+found"}
-    if earlier is None and (folder.is_file() or names - {_PARTIAL}):
+    if (folder / _PARTIAL / "network").is_dir() or not any(folder.glob(f"{_PARTIAL}/*")):
+        names -= {_PARTIAL}  # A first backup has failed.
+    if earlier is None and (folder.is_file() or names):
         raise BackupError(f"{shown(folder)} holds other files than a backup", remedy=remedy)
     return earlier
 
@@ -180,7 +195,7 @@ def _copy_network(home: Home, plan: Plan, own: Topology, backup: Backup, earlier
         for source in ledgers.values():
             copy(source)
     replaceable = [
-        *(home.logs, home.root / "supervisord.pid"),
+        *(home.logs, home.root / "supervisord.pid", home.root / "lost+found"),
         *(layout.node(orderer.name) / "data" for orderer in own.orderers),
         *(home.organisation(member.name) / "coordinator" / "ledger.sqlite" for member in plan.members),
     ]
@@ -193,7 +208,8 @@ def _copy_network(home: Home, plan: Plan, own: Topology, backup: Backup, earlier
 def _mirror(source: Path, target: Path, earlier: Path | None, skipped: Collection[Path]) -> None:
     """Make `target` a copy of the folder `source`, but leave the paths in `skipped` as they are."""
     make_private(target)
-    names = {path.name for path in source.glob("*") if not path.name.endswith(_DATABASE_LOGS)}
+    listed = source.iterdir() if source.exists() else ()  # `glob` would take an unreadable folder for an empty one.
+    names = {path.name for path in listed if not path.name.endswith(_DATABASE_LOGS)}
     for path in (path for path in target.iterdir() if path.name not in names):
         shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
     for path in (source / name for name in names if source / name not in skipped):
@@ -218,7 +234,10 @@ def _copy_file(source: Path, target: Path, earlier: Path | None) -> None:
         with suppress(OSError):  # Not every file system has hard links.
             os.link(earlier, target, follow_symlinks=False)
             return
+    before = source.lstat()
     shutil.copy2(source, target, follow_symlinks=False)
+    # With its later time, a file that has changed during the copy would pass for unchanged from now on.
+    os.utime(target, ns=(before.st_atime_ns, before.st_mtime_ns), follow_symlinks=False)
 
 
 def _is_sqlite(path: Path) -> bool:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from fabric_fl.network import lifecycle
-from fabric_fl.network.consortium import Address, Consortium
+from fabric_fl.network.consortium import ORDERER_PORT, Address, Consortium
 from fabric_fl.network.directory import Home, shown
-from fabric_fl.network.errors import NetworkChangedError
+from fabric_fl.network.engine import GET_FABRIC, missing_programs
+from fabric_fl.network.errors import ConsortiumError, EngineError, NetworkChangedError
 from fabric_fl.network.membership.consortium_writer import render_consortium
 from fabric_fl.network.membership.joining import new_entry, open_ledger, write_consortium
 from fabric_fl.network.plan import load_requested
@@ -35,9 +37,15 @@ def found(
 
     Raises:
         ConsortiumError: The name or the host is not valid.
+        EngineError: Fabric's programs are not found.
         InvitationError: `file` describes another network.
         NetworkChangedError: `home` holds another network.
     """
+    if not Address(host, ORDERER_PORT).is_valid:
+        raise ConsortiumError(
+            f"--host {host} is not a host name",
+            remedy="Use only letters, digits, hyphens and dots, such as node.example.org.",
+        )
     place, entry = Home.at(home), new_entry(name, host, with_orderer=True)
     if place.record.exists():
         known = load_requested(place)
@@ -47,6 +55,11 @@ def found(
                 remedy="Leave out --host and --name to start that one, or found the new one in a separate folder.",
             )
         consortium = known.consortium
+    elif missing := missing_programs(os.environ, place):  # A consortium.yaml from now could block the next attempt.
+        raise EngineError(
+            f"a network between companies needs Hyperledger Fabric: {', '.join(missing)} not found",
+            remedy=f"{GET_FABRIC}. Then repeat this command.",
+        )
     else:
         consortium = Consortium((entry,), ())
         write_consortium(file, render_consortium(consortium))

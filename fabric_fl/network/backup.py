@@ -23,7 +23,7 @@ from typing import Any, Self
 from fabric_fl.network.devnet import DEVNET
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.ledger import heights
-from fabric_fl.network.errors import BackupError
+from fabric_fl.network.errors import BackupError, NotReadyError
 from fabric_fl.network.fabric.engine import local_topology
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology, load_topology
@@ -105,6 +105,7 @@ def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str],
     Raises:
         NoNetworkError: There is no network in `home`.
         BackupError: The folder holds something else, or a file cannot be copied. An earlier backup is then intact.
+        NotReadyError: The backup is complete, but the site's peers do not endorse.
     """
     place, folder = Home.at(home), folder.resolve()
     plan = load(place)
@@ -133,6 +134,11 @@ def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str],
                 remedy="An earlier backup in that folder is intact. Correct the cause, and run the command again.",
             ) from error
         shutil.rmtree(folder / _PREVIOUS, ignore_errors=True)
+        if (runner := runner_of(place)).is_running() and not plan.guests:
+            try:
+                wait_for_own_peers(place, plan, runner.startup_error)
+            except NotReadyError as error:
+                raise NotReadyError(f"the backup is complete, but {error.message}", remedy=error.remedy) from error
     for path in _kept_elsewhere(place, plan):
         notify(f"{path} is outside {shown(place.root)}, and not in this backup. Back it up separately.")
     return dataclasses.replace(backup, folder=folder / _CURRENT, height=height)
@@ -200,8 +206,6 @@ def _copy_network(home: Home, plan: Plan, own: Topology, backup: Backup, earlier
         *(home.organisation(member.name) / "coordinator" / "ledger.sqlite" for member in plan.members),
     ]
     copy(home.root, {*ledgers.values(), *replaceable})
-    if running:
-        wait_for_own_peers(home, plan, runner.startup_error)
     return height
 
 

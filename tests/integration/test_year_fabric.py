@@ -240,4 +240,4 @@ def test_in_the_end_doctor_is_clean_every_task_has_ended_and_the_audit_holds(sit
         org2.shell(f"fabric-fl audit export {task} {task}.tar {OWN}")
         answer = json.loads(org2.shell(f"fabric-fl audit verify {task}.tar --format json").stdout)
         assert answer["holds"], answer["findings"]
-        assert ask(org2, f"task show {task}")["status"] == "finished"
+        assert ask(org2, f"task show {task}")["head"]["status"] == "finished"

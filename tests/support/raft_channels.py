@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 from fabric_protos.common import common_pb2, configtx_pb2, configuration_pb2
 from fabric_protos.orderer import configuration_pb2 as orderer_pb2
 from fabric_protos.orderer.etcdraft import configuration_pb2 as raft_pb2
@@ -19,6 +21,22 @@ def new_orderer(member: str, address: str) -> Consenter:
     """Return an orderer of the member A, B or C, with a new key."""
     issued = issue_server_certificate(_AUTHORITIES[member], "orderer")
     return Consenter(Address.parse(address), issued.certificate_pem.decode())
+
+
+def with_key_of(other: Consenter, member: str, address: str) -> Consenter:
+    """Return an orderer whose certificate the member's CA has issued for another orderer's public key."""
+    authority, original = _AUTHORITIES[member], x509.load_pem_x509_certificate(other.certificate.encode())
+    builder = x509.CertificateBuilder(
+        authority.certificate.subject,
+        original.subject,
+        original.public_key(),
+        1,
+        original.not_valid_before_utc,
+        original.not_valid_after_utc,
+    )
+    return Consenter(
+        Address.parse(address), certificate_pem(builder.sign(authority.private_key, hashes.SHA256())).decode()
+    )
 
 
 def channel_with(**orderers: list[Consenter]) -> configtx_pb2.Config:

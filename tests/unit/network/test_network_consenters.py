@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from fabric_protos.common import configuration_pb2, policies_pb2
 from fabric_protos.msp.msp_principal_pb2 import MSPRole
-from raft_channels import ROOTS, channel_with, new_orderer
+from raft_channels import ROOTS, channel_with, new_orderer, with_key_of
 
 from fabric_fl.network import Address
 from fabric_fl.network.fabric.configupdate import with_change
@@ -139,6 +139,21 @@ def test_a_vote_repeats_the_text_and_id_that_the_ledger_has():
 )
 def test_a_motion_is_pending_only_between_the_old_orderers_and_the_wanted_ones(present, is_pending):
     assert OrdererMotion("B", 1, (NEW_B,), (B.key,)).is_pending(present) == is_pending
+
+
+@pytest.mark.parametrize(
+    ("wanted", "is_acceptable"),
+    [
+        pytest.param((NEW_B,), True, id="a new key"),
+        pytest.param((), True, id="no orderer"),
+        pytest.param((B, SECOND_B), False, id="a second orderer"),
+        pytest.param((new_orderer("A", "b.example:7050"),), False, id="another member's CA"),
+        pytest.param((new_orderer("B", "a.example:7050"),), False, id="another member's address"),
+        pytest.param((with_key_of(A, "B", "b.example:7050"),), False, id="another member's key"),
+    ],
+)
+def test_a_member_can_ask_only_for_one_orderer_that_is_its_own(wanted, is_acceptable):
+    assert OrdererMotion("B", 1, wanted, (B.key,)).is_acceptable(ROOTS["B"], [A, B, C]) is is_acceptable
 
 
 def test_only_the_newest_motion_that_a_member_itself_has_voted_for_counts():

@@ -71,7 +71,7 @@ def test_explained_message_keeps_its_remedy_and_has_placeholders_for_values(know
 
 @pytest.mark.parametrize("typed", ["FL-TASK-QUORUM", "task-quorum", "FL-TASK-QUORUM:"])
 def test_explain_prints_cause_and_remedy(typed):
-    printed = explain(typed).stdout
+    printed = " ".join(explain(typed).stdout.split())  # Lines are wrapped to the width of the terminal.
 
     assert "is not a majority of" in printed
     assert HELP["FL-TASK-QUORUM"] in printed

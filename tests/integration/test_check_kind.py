@@ -197,7 +197,8 @@ def test_a_faulty_kind_fails(install, right, wrong, problem):
 def test_a_kind_whose_rounds_do_not_replay_fails(install, tmp_path):
     hooks = "    hooks = AnalysisHooks(replay=lambda *_: 'it does not follow')\n"
     text = FILES["fl_ridge.py"].replace("import DataError,", "import AnalysisHooks, DataError,") + hooks
-    text = text.replace("self.data, self.holdout = data, holdout or data", "self.data = self.holdout = EXAMPLES")
+    guard = "        if not isinstance(data, tuple):"
+    text = text.replace(guard, f"        data, holdout = EXAMPLES, None  # in place of the table\n{guard}")
     install("ridge = fl_ridge:Ridge", fl_ridge=f"{text}\nEXAMPLES = np.eye(2), np.ones(2)\n")
 
     with pytest.raises(AssertionError, match=r"(?s)`fabric-fl audit check` fails.*it does not follow"):

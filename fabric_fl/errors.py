@@ -61,6 +61,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── MaskingError                     an update cannot be masked, and is not sent
     ├── MessageError                     a party of a linked analysis sent an invalid message
     ├── NetworkError                     `fabric-fl network` cannot continue
+    │   ├── BackupError                  a backup cannot be made or restored
     │   ├── ConsortiumError              consortium.yaml is not valid
     │   ├── EngineError                  no engine, or not the one that was asked for
     │   │   ├── DockerError              Docker does not answer, or refused
@@ -72,6 +73,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   ├── UpgradeError                 the installed contract cannot replace the one that runs
     │   ├── NoNetworkError               no network exists there
     │   ├── NotReadyError                it does not get ready in time
+    │   ├── OrdererError                 an orderer cannot be added or removed, or cannot rejoin
     │   ├── OthersAwaitedError           other organisations' files have not been imported yet
     │   └── PortTakenError               another process uses the port
     ├── NotebookPackageError             a table or plot needs a package that is not installed

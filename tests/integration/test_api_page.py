@@ -63,6 +63,9 @@ def test_optional_methods_documents_every_optional_trainer_member():
 def test_every_name_in_the_api_table_exists_and_has_an_example(module):
     (row,) = re.findall(rf"^\| `{re.escape(module)}` \| (.*) \|$", PAGE, re.MULTILINE)
     imported = __import__(module, fromlist=["_"])
+    links = re.findall(r"\[(.*?)\]\(([\w.-]*)#?[\w-]*\)", row)
+    pages = {name: page or "api.md" for names, page in links for name in re.findall(r"`(\w+)`", names)}
     for name in re.findall(r"`(\w+)`", row):
         assert hasattr(imported, name), name
-        assert name in PAGE.partition("\n## ")[2], name
+        sections = (DOCS / pages[name]).read_text().partition("\n## ")[2]  # of the page that the name links to
+        assert re.search(rf"\b{name}\b", sections), name

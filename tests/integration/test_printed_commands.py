@@ -20,9 +20,11 @@ from printed_commands import in_messages, on_pages
 
 from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
+from fabric_fl.network.site import installation
 
 COMMAND = str(Path(sys.executable).with_name("fabric-fl"))
 NOT_RUN = {
+    r".*network service .*--install": "installs a service on this machine, through sudo",
     r"docker |FABRIC_RUNTIME=docker": "needs Docker",
     r"helm |kubectl ": "needs Kubernetes",
     r"peer |.* --engine fabric": "needs Fabric's programs",
@@ -30,8 +32,12 @@ NOT_RUN = {
     r"fabric-fl network install": "downloads Fabric",
     r"(\w+=\S+ )*(sudo|pip|make|python\S*) ": "installs, develops or measures",
     r"fabric-fl (channel|network (import|share|restart)|network up --org )": "needs other companies' machines",
-    r"fabric-fl network (up --engine devnet --orgs 2|service|down|renew)|cd X": "is about another network",
-    r"fabric-fl (-v --log-format json )?(coordinator serve|login)": "serves until it is stopped",
+    r"fabric-fl (orderer|network up .*--(host|listen)) ": "needs a Fabric network between companies",
+    r"fabric-fl (store move(?!.* --external)|network logs blobs-)": "needs a served store, which devnet does not have",
+    r"fabric-fl network logs participant-": "needs the running service",
+    r"fabric-fl network (up --engine devnet --orgs 2|down)|cd X": "is about another network",
+    r"fabric-fl (-v --log-format json )?((coordinator|participant|store) serve|login)": "serves until it is stopped",
+    r"fabric-fl network (backup|restore)$": "is named in a sentence, without its arguments",
     r"fabric-fl example": "takes minutes, and has tests of its own",
     r"fabric-fl (masks rehearse|join|.* --wait)": "needs all members at the same moment",
     r"fabric-fl consortium (agree|dismiss|follow)": "needs all members at the same moment",
@@ -58,6 +64,7 @@ STANDS_FOR = {
     "KEY": "task/sick",
     "KIND": "task",
     "SCHEMA": "patients.yaml",
+    "/mnt/backup/fabric-fl": "backup",
 }
 """What the pages and remedies call otherwise than the files and tasks here."""
 IN = {
@@ -74,6 +81,9 @@ IN = {
     "doctor": {"FOLDER": ".network/org1"},
     "device remove": {"NAME": "press-8"},
     "network logs": {"NAME": "devnet"},
+    "network service": {"FOLDER": "packed"},
+    "network ": {"FOLDER": "backup"},
+    "store move": {"X": "https://store.invalid"},  # It is published, and never read.
     "participant privacy": {"X": "credit"},
     "": {"FILE": "patients.csv"},
 }
@@ -99,6 +109,8 @@ def hospitals(tmp_path, monkeypatch):
     """A folder in which three hospitals have trained a model on a network of this machine."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("FABRIC_FL_PROFILE", ".network/org1")
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))  # `network service` creates a folder there.
+    monkeypatch.setattr(installation, "install", lambda *_: pytest.fail("a command would install the service"))
     rows = random.Random(1)
     records = [(age, "yes" if age + rows.gauss(0, 9) > 55 else "no") for age in range(20, 90) for _ in (1, 2)]
     for file in ("patients.csv", "new.csv"):
@@ -151,7 +163,12 @@ def first(command):
     """Return when a command comes: after a privacy budget nobody trains without noise, which other tasks need.
 
     Of a budget people tell what was spent. Who registers anew gets another name, and tasks name the one before.
+    A restore needs a backup, no model can be read once its store has moved, and `network service` changes what `network
+    up` starts.
     """
+    for place, words in enumerate(("network backup", "network restore", "store move", "network service"), 6):
+        if words in command:
+            return place
     if "participant register" in command:
         return 5
     if "privacy" in command:

@@ -1,29 +1,18 @@
-"""`ModelLibrary`: what fabric-fl needs to know about a library's models and data, and the lookup of that class.
+"""`ModelLibrary`: what fabric-fl needs to know about a library's models and data.
 
-A "library" is a framework such as Keras or PyTorch. Its `ModelLibrary` is found by the top-level package of an object's
-class, and is loaded only then. Other packages add one through an entry point in `GROUP`, named after that package.
+A "library" is a framework such as Keras or PyTorch. `library_lookup.py` finds the `ModelLibrary` for an object.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping
-from functools import cache
-from pkgutil import resolve_name
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
-
-from fabric_fl.learning.errors import LearningUnavailableError
 
 if TYPE_CHECKING:
     from fabric_fl.learning.datasets.convert import Array
     from fabric_fl.learning.models.description import ModelDescription
     from fabric_fl.learning.own_code.weights import Weights
-
-GROUP = "fabric_fl.libraries"
-_BUILT_IN = {
-    **dict.fromkeys(("keras", "tf_keras"), "fabric_fl.learning.keras.library:Keras"),
-    "torch": "fabric_fl.learning.torch.library:PyTorch",
-}
 
 
 class ModelLibrary(ABC):
@@ -78,44 +67,3 @@ class DescribedLibrary(ModelLibrary):
         self, model: Any, loss: Any, optimizer: Any, described: ModelDescription, spec: Mapping[str, Any]
     ) -> None:
         """Raise ModelError unless the task `spec` trains `described` as the user's own objects train `model`."""
-
-
-def libraries_for(thing: Any) -> Iterator[ModelLibrary]:
-    """Yield the libraries of the packages that define an object's class and its base classes, the nearest first."""
-    packages = dict.fromkeys(kind.__module__.partition(".")[0] for kind in type(thing).__mro__)
-    return filter(None, map(_load, packages))
-
-
-def library_of(model: Any) -> ModelLibrary | None:
-    """Return the library that recognises a model; None for plain arrays and for anything unknown."""
-    return next((library for library in libraries_for(model) if library.is_model(model)), None)
-
-
-def described_library_of(model: Any) -> DescribedLibrary | None:
-    """Return the library of a model if a task can describe its models; else None."""
-    return library if isinstance(library := library_of(model), DescribedLibrary) else None
-
-
-@cache
-def _load(package: str) -> ModelLibrary | None:
-    """Return the library that is built in or installed for a top-level package, such as `torch`."""
-    targets = [_BUILT_IN[package]] if package in _BUILT_IN else sorted(_installed().get(package, ()))
-    try:
-        libraries: list[ModelLibrary] = [resolve_name(target)() for target in targets]
-        if libraries[1:] or not all(isinstance(library, ModelLibrary) for library in libraries):
-            raise TypeError("exactly one subclass of ArrayLibrary is needed")  # noqa: TRY301
-    except Exception as error:  # A plug-in may raise anything.
-        raise LearningUnavailableError(
-            f"objects of {package} need {' and '.join(targets)}, which cannot be loaded: {error}",
-            remedy=f"Correct or uninstall the package with the entry point `{package}` in the group {GROUP}.",
-        ) from error
-    return libraries[0] if libraries else None
-
-
-@cache
-def _installed() -> dict[str, set[str]]:
-    """Return the classes that installed packages offer, as `module:name`, by the name of their entry point."""
-    from importlib.metadata import entry_points
-
-    entries = entry_points(group=GROUP)
-    return {name: {entry.value for entry in entries.select(name=name)} for name in entries.names}

@@ -12,7 +12,7 @@ from typing import Any
 from fabric_fl._waivers import Accept
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import ModelDescription
-from fabric_fl.learning.library import described_library_of
+from fabric_fl.learning.library_lookup import described_library_of
 from fabric_fl.learning.own_code_hint import offering_own_code
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger, LedgerRefused

@@ -19,7 +19,8 @@ import numpy as np
 
 from fabric_fl.learning import ModelDescription, ModelError
 from fabric_fl.learning.framework_names import loss_name, metric_names, optimizer_fields
-from fabric_fl.learning.library import DescribedLibrary, described_library_of
+from fabric_fl.learning.library import DescribedLibrary
+from fabric_fl.learning.library_lookup import described_library_of
 from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.learning.tff.unwrap import Unwrapped, require_no_process, unwrapped

@@ -10,7 +10,8 @@ from numbers import Real
 from typing import Any
 
 import fabric_fl as fl
-from fabric_fl.learning.library import GROUP, ModelLibrary, library_of
+from fabric_fl.learning.library import ModelLibrary
+from fabric_fl.learning.library_lookup import GROUP, library_of
 
 _NAMES = ("North", "South")
 _TASK = "check"

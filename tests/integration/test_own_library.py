@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 import fabric_fl as fl
-from fabric_fl.learning import ArrayLibrary, LearningUnavailableError, ModelError, library
+from fabric_fl.learning import ArrayLibrary, LearningUnavailableError, ModelError, library_lookup
 from fabric_fl.learning.nested_arrays.library import NestedArrays
 from fabric_fl.testing import check_library
 
@@ -91,8 +91,8 @@ def install(tmp_path, monkeypatch):
 
     def look_again():
         MetadataPathFinder().invalidate_caches()
-        library._installed.cache_clear()
-        library._load.cache_clear()
+        library_lookup._installed.cache_clear()
+        library_lookup._load.cache_clear()
 
     def add(*classes):
         for number, name in enumerate(classes):

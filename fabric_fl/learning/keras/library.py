@@ -11,11 +11,15 @@ from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.tff.model import describe_keras_model
 
 if TYPE_CHECKING:
+    from fabric_fl.learning.own_code.containers import Containers
     from fabric_fl.learning.own_code.weights import Weights
 
 
 class Keras(DescribedLibrary):
     """Keras's models, and its `Sequence` of batches."""
+
+    def __init__(self, containers: Containers) -> None:
+        self._containers = containers
 
     def is_model(self, thing: Any) -> bool:
         return hasattr(thing, "trainable_weights")
@@ -29,9 +33,7 @@ class Keras(DescribedLibrary):
         return hasattr(thing, "on_epoch_end")  # a `keras.utils.Sequence`, whose items are batches
 
     def count(self, data: Any) -> int | None:
-        from fabric_fl.learning.own_code.examples import count_examples
-
-        sizes = [count_examples(data[number]) for number in range(len(data))]
+        sizes = [self._containers.count(data[number]) for number in range(len(data))]
         return None if None in sizes else sum(size or 0 for size in sizes)
 
     def can_split(self, data: Any) -> bool:

@@ -12,7 +12,7 @@ import numpy as np
 from fabric_fl.aggregation import BlobError, ModelBlob, StateBlob, Tensors
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.library import libraries_for, library_of
+from fabric_fl.learning.library_lookup import libraries_for, library_of
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.nested_arrays.library import NestedArrays

@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.own_code.containers import Containers
 from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.roles import Part, Role, is_running_statistic
 from fabric_fl.learning.own_code.weights import Fit, Weights
@@ -36,9 +37,9 @@ class TorchWeights(Weights):
 
     has_penalty = True
 
-    def __init__(self, model: Any) -> None:
+    def __init__(self, model: Any, containers: Containers) -> None:
         require_module(model)
-        self._net = unwrapped(model)
+        self._net, self._containers = unwrapped(model), containers
         super().__init__(model, list(_classify_module_tensors(self._net)))
         self._known = {part.name for part in self.parts}
         self._loop: OwnLoop | None = None
@@ -71,7 +72,8 @@ class TorchWeights(Weights):
             stack.callback(self._refresh_tensor_references)
             job = replace(job, penalty=penalty)
             if task.privacy is not None:
-                private = PrivateRound(task, job.examples, self._net, [part.name for part in self.sent])
+                sent = [part.name for part in self.sent]
+                private = PrivateRound(task, job.examples, self._net, sent, self._containers)
                 job = replace(job, private=stack.enter_context(private))
             self._loop(self.model, job, penalty)
         penalty.require_used()

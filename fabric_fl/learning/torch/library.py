@@ -12,7 +12,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.framework_names import optimizer_fields
 from fabric_fl.learning.library import DescribedLibrary
 from fabric_fl.learning.models.description import ModelDescription
-from fabric_fl.learning.own_code.examples import count_examples, examples_at
+from fabric_fl.learning.own_code.containers import Containers
 from fabric_fl.learning.own_code.torch_weights import TorchWeights
 from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
 from fabric_fl.learning.torch.runtime import torch
@@ -26,11 +26,14 @@ class PyTorch(DescribedLibrary):
     required = {"input": "a PyTorch module needs the shape of one example; add for example input=(3, 32, 32)"}  # noqa: RUF012
     is_model_kept = True  # A task cannot hold a module's code, so the creator's process keeps the module.
 
+    def __init__(self, containers: Containers) -> None:
+        self._containers = containers
+
     def is_model(self, thing: Any) -> bool:
         return hasattr(thing, "state_dict")
 
     def weights(self, model: Any) -> TorchWeights:
-        return TorchWeights(model)
+        return TorchWeights(model, self._containers)
 
     def is_data(self, thing: Any) -> bool:
         return _is_loader(thing) or (isinstance(thing, torch.utils.data.Dataset) and not hasattr(thing, "shape"))
@@ -38,14 +41,17 @@ class PyTorch(DescribedLibrary):
     def count(self, data: Any) -> int | None:
         if not _is_loader(data):
             return super().count(data)
-        return count_examples(data.dataset) if _is_stream(data.dataset) else len(sampled_examples(data).dataset)
+        if _is_stream(data.dataset):
+            return self._containers.count(data.dataset)
+        return len(sampled_examples(data).dataset)
 
     def can_split(self, data: Any) -> bool:
         return not _is_loader(data) or is_plain(data)
 
     def select(self, data: Any, rows: Array, is_held_out: bool) -> Any:
         if _is_loader(data):
-            return loader_like(data, examples_at(data.dataset, len(data.dataset), rows), trains=not is_held_out)
+            selected = self._containers.select(data.dataset, len(data.dataset), rows)
+            return loader_like(data, selected, trains=not is_held_out)
         return None if _is_stream(data) else torch.utils.data.Subset(data, rows.tolist())
 
     def describe(self, model: Any, loss: str, fields: dict[str, Any]) -> ModelDescription:

@@ -22,7 +22,7 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import TrainerError
-from fabric_fl.learning.own_code.examples import count_examples, examples_at
+from fabric_fl.learning.own_code.containers import Containers
 from fabric_fl.learning.privacy.dp_sgd import DPSGD
 from fabric_fl.learning.torch.model import unwrapped
 from fabric_fl.learning.torch.private_checks import (
@@ -54,16 +54,17 @@ class PrivateRound:
         records: The organisation's number of training examples.
         net: The module that `fit` is given, without wrappers.
         sent: Names of the module's tensors that updates contain.
+        containers: Counts and selects the examples that `job.private` is given.
 
     Raises:
         TrainerError: `fit` has not taken all noisy steps, or has changed these tensors in another way.
     """
 
-    def __init__(self, task: TrainingTask, records: int, net: Any, sent: Sequence[str]) -> None:
+    def __init__(self, task: TrainingTask, records: int, net: Any, sent: Sequence[str], containers: Containers) -> None:
         assert task.privacy is not None
         self._sgd, self._records, self._batch_size = DPSGD.of(task.privacy), records, task.batch_size
         self._steps = task.epochs * task.privacy.batches
-        self._net, self._sent = net, sent
+        self._net, self._sent, self._containers = net, sent, containers
         self._expected = self._copy_of_weights()  # as the last noisy step has left them
         self._resources = ExitStack()
         self._optimizer: Any = None
@@ -111,7 +112,8 @@ class PrivateRound:
         # `parts`, the batches per step, must not depend on the sample, because a learning rate schedule may count them.
         at_once = max(self._batch_size, GRADIENT_BYTES // sum(weight.nbytes for weight in self._trainable()))
         parts = math.ceil(self._records / self._sgd.batches / at_once)
-        return self._optimizer, PrivateBatches(self._batches(_batch_reader(data), parts), self._steps * parts)
+        read = _batch_reader(data, self._containers)
+        return self._optimizer, PrivateBatches(self._batches(read, parts), self._steps * parts)
 
     def _require_arguments(self, model: Any, optimizer: Any, data: Any) -> None:
         if self._optimizer is not None:
@@ -124,7 +126,7 @@ class PrivateRound:
         trained = [weight for group in optimizer.param_groups for weight in group["params"] if weight.requires_grad]
         if not trained or not own.issuperset(map(id, trained)):
             raise _loop_error("the optimizer of `job.private` must train weights of the module, and no others")
-        if (count := count_examples(data)) != self._records:
+        if (count := self._containers.count(data)) != self._records:
             given = f"a {type(data).__name__} without a length" if count is None else f"{count} examples"
             raise _loop_error(f"`job.private` was given {given}, and the organisation has {self._records}")
 
@@ -237,7 +239,7 @@ class PrivateBatches:
         return self._count
 
 
-def _batch_reader(data: Any) -> Callable[[Array], Any]:
+def _batch_reader(data: Any, containers: Containers) -> Callable[[Array], Any]:
     """Return a function that makes a batch of tensors from the examples at some indices."""
     torch_data = torch.utils.data
     collate = torch_data.default_collate
@@ -245,9 +247,9 @@ def _batch_reader(data: Any) -> Callable[[Array], Any]:
         data, collate = sampled_examples(data).dataset, data.collate_fn if data.batch_sampler else collate
     if isinstance(data, torch_data.IterableDataset):
         raise _loop_error("`job.private` draws examples by their index, which an IterableDataset does not allow")
-    count = count_examples(data) or 0
+    count = containers.count(data) or 0
     if hasattr(data, "shape") or isinstance(data, tuple | Mapping) or len(data) != count:  # Each array is a column.
-        return lambda rows: torch_data.default_convert(examples_at(data, count, rows))
+        return lambda rows: torch_data.default_convert(containers.select(data, count, rows))
     return lambda rows: collate([data[row] for row in rows.tolist()])
 
 

@@ -8,9 +8,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Self
 
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.consenters import Consenter
 from fl_chaincode.records import ORDERERS, Motion
+
+_BAD_CERTIFICATE = (x509.InvalidVersion, UnsupportedAlgorithm)
+_MALFORMED = (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError, *_BAD_CERTIFICATE)
 
 
 @dataclass(frozen=True)
@@ -59,6 +65,21 @@ class OrdererMotion:
         keys, wanted = {each.key for each in present}, {each.key for each in self.wanted}
         return keys != wanted and keys <= wanted | set(self.replaces)
 
+    def is_acceptable(self, root: bytes, listed: Sequence[Consenter]) -> bool:
+        """Return whether the member asks only for orderers that are its own, and for no more than one or than it has.
+
+        An orderer finds itself in the channel by its key. A certificate for another member's key would confuse it.
+
+        Args:
+            root: The root certificate of the member's CA.
+            listed: All consenters of the channel.
+        """
+        others = [each for each in listed if not each.is_issued_by(root)]
+        taken = {*(each.key for each in others), *(each.address for each in others)}
+        return len(self.wanted) <= max(1, len(listed) - len(others)) and all(
+            each.is_issued_by(root) and not {each.key, each.address} & taken for each in self.wanted
+        )
+
     @classmethod
     def of(cls, motion: Motion) -> Self | None:
         """Parse a motion; None if it is of another kind, is malformed, or lacks the vote of the member concerned."""
@@ -71,9 +92,10 @@ class OrdererMotion:
             )
             parsed = cls(motion.subject, int(record["number"]), wanted, tuple(map(str, record["replaces"])), motion)
             is_distinct = len({each.key for each in wanted}) == len(set(parsed.addresses)) == len(wanted)
-        except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
+        except _MALFORMED:
             return None
-        return parsed if is_distinct else None
+        is_valid = isinstance(record["orderers"], list) and all(each.is_valid for each in parsed.addresses)
+        return parsed if is_distinct and is_valid else None
 
 
 def newest_motions(motions: Iterable[Motion]) -> dict[str, OrdererMotion]:

@@ -141,8 +141,10 @@ def test_up_and_status_fail_while_a_copied_orderer_crashes_and_rejoin_cures_it(s
     up = org3.shell("fabric-fl network up", check=False)
 
     assert (up.returncode, "orderer0-org3" in up.stderr, "fabric-fl orderer rejoin" in up.stderr) == (1, True, True)
-    wait_for(lambda: "orderer0-org3 keeps crashing" in org3.shell("fabric-fl network status", check=False).stdout, 60)
-    assert org3.shell("fabric-fl network status", check=False).returncode == 1
+    log = org3.machine.folder / ".network" / "logs" / "supervisord.log"
+    wait_for(lambda: log.read_text().count("exited: orderer0-org3") >= 3, 60)
+    status = org3.shell("fabric-fl network status", check=False)
+    assert (status.returncode, "orderer0-org3 keeps crashing" in status.stdout) == (1, True)
     assert "no answer from orderer0-org3" in org1.shell("fabric-fl orderer rejoin", check=False).stderr
     with following(org1, org2):
         org3.shell("fabric-fl orderer rejoin")

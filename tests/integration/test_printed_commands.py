@@ -37,7 +37,7 @@ NOT_RUN = {
     r"fabric-fl network logs participant-": "needs the running service",
     r"fabric-fl network (up --engine devnet --orgs 2|down)|cd X": "is about another network",
     r"fabric-fl (-v --log-format json )?((coordinator|participant|store) serve|login)": "serves until it is stopped",
-    r"fabric-fl network (backup|restore)$": "is named in a sentence, without its arguments",
+    r"fabric-fl network backup$": "is named in a sentence, without its arguments",
     r"fabric-fl example": "takes minutes, and has tests of its own",
     r"fabric-fl (masks rehearse|join|.* --wait)": "needs all members at the same moment",
     r"fabric-fl consortium (agree|dismiss|follow)": "needs all members at the same moment",

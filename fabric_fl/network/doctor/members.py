@@ -28,6 +28,18 @@ def check_members(home: Home, plan: Plan) -> list[Finding]:
     return list(_findings(home, plan, config))
 
 
+def former_members(home: Home, plan: Plan) -> set[str]:
+    """Return the MSP IDs that the ledger no longer lists as active. A guest's consortium.yaml keeps them."""
+    from fabric_fl.jobs.standing.connection import open_ledger
+    from fl_chaincode.records import ACTIVE
+
+    try:
+        with open_ledger(ConnectionProfile.load(home.organisation(plan.members[0].name)), patience=0) as ledger:
+            return {each.msp_id for each in ledger.participants() if each.status != ACTIVE}
+    except (FabricFLError, OSError):
+        return set()  # Another check finds a peer that does not answer.
+
+
 def _findings(home: Home, plan: Plan, config: ChannelConfig) -> Iterator[Finding]:
     follow = f"`fabric-fl consortium follow --profile {shown(home.organisation(plan.organisations[0].name))}`"
     remedy = f"{follow} adopts what the members have decided, or says what it waits for."

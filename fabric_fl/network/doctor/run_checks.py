@@ -128,7 +128,8 @@ def _check_disks(place: Home, plan: Plan) -> list[Finding]:
 def _check_stores(place: Home, plan: Plan) -> list[Finding]:
     """Return a finding for each member's blob store that is unknown here, does not respond, or is open to strangers."""
     participants = _local_participant_files(place, plan)
-    msp_ids = [member.msp_id for member in plan.consortium.members]
+    former = members.former_members(place, plan) if plan.guests else set()
+    msp_ids = [member.msp_id for member in plan.consortium.members if member.msp_id not in former]
     findings = [
         *stores.check_store_list(participants, msp_ids, place),
         *stores.check_stores_respond(participants, msp_ids, place),

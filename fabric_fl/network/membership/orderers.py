@@ -133,7 +133,7 @@ class Orderers:
             if not orderers or 2 * len(orderers) > len(load(self._home).consortium.ordering):
                 raise OrdererError(
                     f"{own.name} runs {'most of the orderers' if orderers else 'no orderer'}, so none can rejoin",
-                    remedy="`fabric-fl network restore` restores them from a backup."
+                    remedy="`fabric-fl network restore FOLDER` restores them from a backup."
                     if orderers
                     else "`fabric-fl orderer add` adds one.",
                 )

@@ -63,7 +63,7 @@ def restore(
     if backup is None:
         raise BackupError(
             f"{shown(folder.resolve())} holds no complete backup",
-            remedy="Name the folder that `fabric-fl network backup` has written.",
+            remedy="Name the folder that `fabric-fl network backup FOLDER` has written.",
         )
     plan, requested = load(backup.home), load_requested(backup.home)
     environ = {**os.environ, "FABRIC_RUNTIME": plan.runtime}

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
+from contextlib import suppress
 
 import grpc
 from fabric_protos.peer import chaincode_pb2
@@ -80,8 +81,9 @@ class Handler:
 
     async def _write_queued_messages(self, write: Callable[[Message], Awaitable[None]]) -> None:
         """Send each queued message to the peer, until None in the queue marks the end of the stream."""
-        while (message := await self._outbox.get()) is not None:
-            await write(message)
+        with suppress(grpc.aio.InternalError):  # A write fails in this way if the peer has just hung up.
+            while (message := await self._outbox.get()) is not None:
+                await write(message)
 
     def _dispatch_message(self, message: Message) -> bool:
         """Handle one chaincode protocol message from the peer, and return False if the stream must end."""

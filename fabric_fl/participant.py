@@ -37,7 +37,7 @@ from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.factory import trainer_for_task
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.learning.torch.module_spec import KIND as TORCH
+from fabric_fl.learning.torch import KIND as TORCH
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.wallet import Wallet
 from fabric_fl.models import CommittedModel

@@ -1,4 +1,4 @@
-"""Delete the updates, models and journals of old rounds that a task no longer needs (`keep: horizon`).
+"""Delete what a task no longer needs: the files of old rounds (`keep: horizon`), and its masking key after its end.
 
 The horizon is the number of recent models for which all organisations keep the updates and base models. An organisation
 may delete older ones from its own store, together with the journals of their rounds. It keeps the initial, the newest
@@ -15,14 +15,16 @@ import math
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
+from pathlib import Path
 
 from fabric_fl.aggregation import BlobError
 from fabric_fl.aggregation.header import decode_header, header_length
 from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.blobs import BlobRefusedError, BlobUnreachableError
 from fabric_fl.jobs.context import JobContext
+from fabric_fl.jobs.journal import Journal, tasks_with_keys
 from fabric_fl.jobs.roles.publisher import ModelPublisher
-from fabric_fl.ledger import LedgerFormatError
+from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.status import Revealed, TaskStatus
 from fabric_fl.models import CommittedModels
 from fl_chaincode.records import RUNNING, Head, Reveal, Task
@@ -259,3 +261,17 @@ def _retained_digests(models: CommittedModels, task: Task, head: Head) -> Iterat
     for j in {0, head.best_j or 0, *range(max(0, head.j - task.horizon_rounds), head.j + 1)}:
         record = models.record(j)
         yield from filter(None, (record.digest, record.state))
+
+
+def forget_ended_keys(ledger: FLLedger, private: Path) -> None:
+    """Remove the masking keys of tasks that the ledger calls finished or cancelled, and no others.
+
+    Anyone who has such a key can unmask every update that this organisation published in the task.
+    """
+    for task in tasks_with_keys(private):
+        try:
+            head = ledger.tolerant().head(task)
+        except LedgerRefused:  # a task of another ledger, or one that a restored ledger has forgotten
+            continue
+        if head.status != RUNNING:
+            Journal(private, task).forget_masking()

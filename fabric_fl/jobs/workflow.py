@@ -13,7 +13,7 @@ from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.events import POLL_S
 from fabric_fl.jobs.lock import JobRunningError, job_lock
 from fabric_fl.jobs.phase_timer import PhaseTimer
-from fabric_fl.jobs.roles.masked_trainer import forget_ended_keys
+from fabric_fl.jobs.retention import forget_ended_keys
 from fabric_fl.jobs.runner import Job
 from fabric_fl.jobs.table_copies import forget_ended_copies
 from fabric_fl.jobs.wait_notices import awaiting_creation_notice

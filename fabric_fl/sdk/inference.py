@@ -8,7 +8,7 @@ from typing import Any
 from fabric_fl.learning import ModelError, Trainer, TrainingTask
 from fabric_fl.learning.models.prediction import in_input_form, predict, predict_arrays, predict_table, takes_arrays
 from fabric_fl.learning.registry import kind_of, part_of
-from fabric_fl.learning.torch.module_spec import KIND as TORCH
+from fabric_fl.learning.torch import KIND as TORCH
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.models import CommittedModel
 

@@ -10,7 +10,7 @@ from fabric_fl.learning import Trainer, TrainingTask, allowing
 from fabric_fl.learning.import_allowlist import allowed_factories
 from fabric_fl.learning.models.model_file import SavedModel
 from fabric_fl.learning.registry import kind_of, part_of
-from fabric_fl.learning.torch.module_spec import KIND as TORCH
+from fabric_fl.learning.torch import KIND as TORCH
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.models import CommittedModel
 from fl_chaincode.records import Task

@@ -8,9 +8,7 @@ from typing import Any
 from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import with_newest_versions
-from fabric_fl.ledger.differencing import ExposureError
 from fabric_fl.ledger.display_names import joined
-from fabric_fl.ledger.masked_weights import MaskedTasks
 from fl_chaincode import canonical
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import WAITING
@@ -34,6 +32,9 @@ def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any], ending:
     """
     if not spec.get("masking"):
         return ()
+    from fabric_fl.ledger.differencing import ExposureError
+    from fabric_fl.ledger.masked_weights import MaskedTasks
+
     try:
         existing = ledger.find_task(str(spec.get("id")))
         task = specification("task", canonical.encode(dict(with_newest_versions(spec, existing))).decode())

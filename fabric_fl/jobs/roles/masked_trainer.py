@@ -10,7 +10,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
@@ -20,7 +19,7 @@ from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.self_test import require_reference_masks
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob, replace_mask
 from fabric_fl.jobs.context import JobContext
-from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry, tasks_with_keys
+from fabric_fl.jobs.journal import MaskingEntry, Member, UpdateEntry
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import own_update
 from fabric_fl.learning import TrainResult
@@ -28,14 +27,14 @@ from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import require_count
-from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.differencing import ExposedUpdate, ExposureError, exposures_to_accept
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.ledger.populations import population_in
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.weights import unequal_weights_warning
 from fl_chaincode.canonical import decode
-from fl_chaincode.records import OPEN, RUNNING, Masking, Round, Task
+from fl_chaincode.records import OPEN, Masking, Round, Task
 
 if TYPE_CHECKING:
     from fabric_fl.aggregation.masking.narrow import NarrowUpdate
@@ -474,20 +473,6 @@ class MaskedRole:
     def _read_own_update(self, number: int, digest: str, size: int, validators: Iterable[str]) -> MaskedBlob | None:
         path = own_update(self._context, number, digest, size, validators)
         return None if path is None else decode_masked(path.read_bytes())
-
-
-def forget_ended_keys(ledger: FLLedger, private: Path) -> None:
-    """Remove the masking keys of tasks that the ledger calls finished or cancelled, and no others.
-
-    Anyone who has such a key can unmask every update that this organisation published in the task.
-    """
-    for task in tasks_with_keys(private):
-        try:
-            head = ledger.tolerant().head(task)
-        except LedgerRefused:  # a task of another ledger, or one that a restored ledger has forgotten
-            continue
-        if head.status != RUNNING:
-            Journal(private, task).forget_masking()
 
 
 def groups_of(task: Task) -> tuple[tuple[str, ...], ...]:

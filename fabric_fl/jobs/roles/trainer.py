@@ -10,6 +10,7 @@ import logging
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Protocol
 
 from fabric_fl._waivers import CLIPPED_UPDATE, NOISY_MODEL, how_to_waive, waived
@@ -17,13 +18,11 @@ from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import UpdateEntry, new_nonce
-from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import hand_over, own_update
 from fabric_fl.learning import DataError, ModelError, TrainResult, make_update
 from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 from fabric_fl.learning.personalisation import inherit_own_layers, tasks_with_own_layers
-from fabric_fl.learning.privacy.noise_trial import BaselineComparison, compare_with_baseline, run_noise_trial
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import (
@@ -38,7 +37,9 @@ from fl_chaincode.records import Round, Task
 from fl_chaincode.specification import SCAFFOLD
 
 if TYPE_CHECKING:
+    from fabric_fl.jobs.roles.masked_trainer import MaskedRole
     from fabric_fl.jobs.scaffold import Scaffold
+    from fabric_fl.learning.privacy.noise_trial import BaselineComparison
 
 logger = logging.getLogger(__name__)
 
@@ -83,9 +84,14 @@ class TrainerRole:
         _inherit_own_layers(context)
         _inherit_local_arrays(context)
         self._scaffold = _scaffold(context)
-        self._masked = MaskedRole(context, publisher, self._train_locally, self._scaffold)
         role = kind_of(context.task.model.kind).hooks.role
         self._custom: CustomRole | None = role(context, self._masked) if role else None
+
+    @cached_property
+    def _masked(self) -> MaskedRole:
+        from fabric_fl.jobs.roles.masked_trainer import MaskedRole  # An unmasked task loads none of it.
+
+        return MaskedRole(self._context, self._publisher, self._train_locally, self._scaffold)
 
     def act(self, status: TaskStatus) -> bool:
         """Take this trainer's next step in the task: join, train and submit an update, or reveal that update.
@@ -106,7 +112,7 @@ class TrainerRole:
             self._check_before_joining(status)
             self._masked.join(status)
             return True
-        if self._masked.join_again(status):
+        if status.renewal is not None and self._masked.join_again(status):
             return True
         sends = status.is_update_due
         if sends and (self._awaits_sponsor(status) or not self._is_update_ready(round_)):
@@ -213,6 +219,8 @@ class TrainerRole:
         context, task = self._context, self._context.task
         if task.privacy is None or context.msp_id != task.sponsor or NOISY_MODEL in waived(context.options.accept):
             return
+        from fabric_fl.learning.privacy.noise_trial import run_noise_trial
+
         comparison = run_noise_trial(
             context.trainer,
             context.training,
@@ -250,6 +258,8 @@ class TrainerRole:
         if task.sponsor in status.submitted or task.sponsor not in round_.selected:
             return False
         if self._comparisons is None:
+            from fabric_fl.learning.privacy.noise_trial import compare_with_baseline
+
             tried = range(1, _TRIAL_MODELS + 1)
             self._comparisons = [
                 compare_with_baseline(context.trainer, context.training, context.models.read(number))

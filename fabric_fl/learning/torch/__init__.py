@@ -1,1 +1,3 @@
 """Training with PyTorch."""
+
+KIND = "torch"

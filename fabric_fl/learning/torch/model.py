@@ -26,8 +26,9 @@ from fabric_fl.learning.fingerprint import Probe, fixed_numbers
 from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.models.defaults import MAX_UNITS
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
+from fabric_fl.learning.torch import KIND
 from fabric_fl.learning.torch.losses import LOSSES
-from fabric_fl.learning.torch.module_spec import FACTORY, KIND, OWN, Recipe, require_same_module, versions_of
+from fabric_fl.learning.torch.module_spec import FACTORY, OWN, Recipe, require_same_module, versions_of
 from fabric_fl.learning.torch.runtime import adapters, torch
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task

@@ -22,7 +22,6 @@ from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.fingerprint import OUTPUT_TOLERANCE, Probe
 from fabric_fl.learning.import_allowlist import allowed_factories
 
-KIND = "torch"
 OWN = "own"
 """The loss of a task whose trainers all compute their own."""
 

@@ -27,6 +27,7 @@ from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_unread_sha
 from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, ConstantSeedCheck, seeded
+from fabric_fl.learning.torch import KIND
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
 from fabric_fl.learning.torch.data import TorchData, features_and_labels, to_device
 from fabric_fl.learning.torch.distributed import RankGroup, rank_group_for
@@ -34,7 +35,7 @@ from fabric_fl.learning.torch.dp_sgd import require_without_statistics, train_mo
 from fabric_fl.learning.torch.frozen import watch_tensor
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
 from fabric_fl.learning.torch.model import TaskModule, build_module, with_merged_adapters
-from fabric_fl.learning.torch.module_spec import KIND, OWN, Recipe
+from fabric_fl.learning.torch.module_spec import OWN, Recipe
 from fabric_fl.learning.torch.runtime import require_torch, torch
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 

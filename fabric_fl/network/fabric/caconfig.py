@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import datetime
 import os
+from typing import TYPE_CHECKING
 
 import yaml
 
 from fabric_fl.network.errors import NetworkError
-from fabric_fl.network.fabric.topology import Authority
+
+if TYPE_CHECKING:
+    from fabric_fl.network.fabric.topology import Authority
 
 REGISTRAR = "registrar"
 TLS_CERTIFICATE = "tls-cert.pem"

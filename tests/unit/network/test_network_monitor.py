@@ -1,4 +1,4 @@
-"""The monitoring port's answers to other machines and to probes, which a test on loopback cannot reach."""
+"""The monitoring port's answers to other machines, and to a probe while the participant is stuck."""
 
 import asyncio
 import os

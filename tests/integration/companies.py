@@ -135,11 +135,12 @@ class Company:
         return self.jobs[-1]
 
     def end_jobs(self) -> None:
-        """End what a test has left running."""
+        """End what a test has left running, and close the pipes of jobs that have ended by themselves, too."""
         for job in self.jobs:
-            if job.poll() is None:
-                job.kill()
-                job.communicate()
+            with job:
+                if job.poll() is None:
+                    job.kill()
+                    job.communicate()
 
     def asks(self, msp: str) -> subprocess.CompletedProcess[str]:
         """Have an identity of this company's ask for the chain's height."""

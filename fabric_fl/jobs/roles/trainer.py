@@ -89,7 +89,8 @@ class TrainerRole:
 
     @cached_property
     def _masked(self) -> MaskedRole:
-        from fabric_fl.jobs.roles.masked_trainer import MaskedRole  # An unmasked task loads none of it.
+        """The steps of a masked task. They are imported on first use, so that other jobs load fewer modules."""
+        from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 
         return MaskedRole(self._context, self._publisher, self._train_locally, self._scaffold)
 
@@ -112,6 +113,7 @@ class TrainerRole:
             self._check_before_joining(status)
             self._masked.join(status)
             return True
+        # `join_again` checks `renewal`, too, but calling it would import the masking modules for every task.
         if status.renewal is not None and self._masked.join_again(status):
             return True
         sends = status.is_update_due

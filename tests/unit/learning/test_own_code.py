@@ -132,7 +132,8 @@ def test_an_exception_keeps_its_traceback_and_names_the_organisation(line):
         ({"data": []}, DataError, "no examples"),
         ({"data": iter(X), "holdout": 0.2}, DataError, "a share cannot be held out"),
         ({"evaluate": lambda model, data: [0.3, 0.9]}, TrainerError, "returned a list"),
-        ({"evaluate": lambda model, data: {"eval_loss": 0.3}}, TrainerError, "name loss, but eval_loss"),
+        ({"evaluate": lambda model, data: {"error": 0.3}}, TrainerError, "name loss, .* has returned error"),
+        ({"evaluate": lambda model, data: {"a_loss": 1, "b_loss": 2}}, TrainerError, "has returned a_loss, b_loss"),
     ],
 )
 def test_wrong_arguments_are_rejected_before_joining(line, arguments, kind, said):
@@ -154,6 +155,15 @@ def test_tasks_that_own_code_cannot_honour_are_rejected(tmp_path):
     stopping = OwnTask(tmp_path, LINE, stop={"metric": "dice", "direction": "max", "patience": 2})
     with pytest.raises(TrainerError, match="stops by dice"):
         stopping.trainer(DATA, DATA, model=LINE, fit=step, evaluate=loss)
+
+
+@pytest.mark.parametrize(
+    "measured", [{"val_loss": 2, "loss_scale": 8}, {"val/Loss": 2}, {"box_loss": 5, "loss": 2, "class_loss": 7}]
+)
+def test_the_loss_is_the_metric_of_that_name_or_the_only_one_that_ends_in_it(line, measured):
+    trainer = line.trainer(DATA, DATA, model=LINE, fit=step, evaluate=lambda model, data: measured)
+
+    assert trainer.evaluate(line.training, line.initial) == {"loss": 2}
 
 
 def test_only_metrics_that_the_task_names_are_published(tmp_path):

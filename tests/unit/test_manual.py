@@ -96,6 +96,14 @@ def test_every_page_is_in_the_navigation_and_in_the_readme():
     assert [name for name in pages if f'"{name}"' not in navigation or f"docs/{name}" not in text_of("README.md")] == []
 
 
+def test_no_link_to_a_page_is_labelled_with_its_file_name():
+    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("bench/**/*.md"), *ROOT.glob("*/README.md")]
+
+    named = [(page.name, label) for page in pages for label in re.findall(r"\[(\S+\.md`?)\]\(", page.read_text())]
+
+    assert named == [], "label it with the page's title"
+
+
 def test_the_reference_has_every_call_command_field_function_and_error():
     pages = reference.pages(ROOT / "docs")
     lines = {line.partition("(")[0] for text in pages.values() for line in text.splitlines()}

@@ -10,7 +10,7 @@ from rounds_on_disk import make_round, random_model, write_update
 
 from fabric_fl.aggregation import ModelBlob, Tensors, aggregate, read_model
 from fabric_fl.scoring import gains, score_gains
-from fabric_fl.scoring.gains import Movements
+from fabric_fl.scoring.gains import Differences, Movements
 from fabric_fl.scoring.updates import Held, Updates
 
 F = 24
@@ -73,28 +73,68 @@ def test_gains_are_those_of_the_formulas(seed, known):
     assert gained == pytest.approx(slow(deltas, list(earlier), base, 0.5), abs=1e-5)
 
 
-def test_gains_from_loss_differences_equal_those_from_the_gradient():
-    generator = np.random.default_rng(5)
-    updates, base = rows(*generator.normal(size=(5, 30))), blob(*generator.normal(size=30))
-    evaluate, gradient = bowl(0.5)
+def small_round(known=2):
+    """Four updates that are short beside the way to the bowl's bottom, as in training; and their exact scores."""
+    generator = np.random.default_rng(known)
+    deltas, earlier = 0.02 * generator.normal(size=(4, 30)), 0.02 * generator.normal(size=(known, 30))
+    base = generator.normal(size=30).astype(np.float32)
+    movements = Movements(rows(*deltas, *earlier), 4, F, blob(*base), model_is_known=True)
+    return movements, np.array([slow(deltas, [], base, 0.5), slow(deltas, [*earlier, base], base, 0.5)])
+
+
+def counted_loss(seen=lambda weights: weights, returned=lambda loss: loss):
+    """The bowl's loss, perhaps with rounding, and the list of the models that it was called with."""
+    calls = []
 
     def loss(model):
-        return evaluate(model)["loss"]
+        calls.append(model)
+        return returned(bowl(0.5)[0](blob(*seen(model.tensors.flat())))["loss"])
 
-    assert gains(updates, 3, F, base, loss) == pytest.approx(gains(updates, 3, F, base, loss, gradient), abs=1e-5)
+    return loss, calls
 
 
-@pytest.mark.parametrize("has_gradient", [True, False])
 @pytest.mark.parametrize("known", [0, 2])
-def test_merit_treats_the_base_model_like_an_earlier_update(known, has_gradient):
-    generator = np.random.default_rng(known)
-    deltas, earlier = generator.normal(size=(4, 30)), generator.normal(size=(known, 30))
-    base = generator.normal(size=30).astype(np.float32)
-    evaluate, gradient = bowl(0.5)
-    measures = (lambda model: evaluate(model)["loss"], gradient if has_gradient else None)
-    helped, new = Movements(rows(*deltas, *earlier), 4, F, blob(*base), model_is_known=True).scores(*measures)
-    assert helped == pytest.approx(slow(deltas, [], base, 0.5), abs=1e-4)
-    assert new == pytest.approx(slow(deltas, [*earlier, base], base, 0.5), abs=1e-4)
+def test_merit_treats_the_base_model_like_an_earlier_update(known):
+    movements, exact = small_round(known)
+    assert np.array(movements.scores(None, bowl(0.5)[1])) == pytest.approx(exact, abs=1e-6)
+
+
+@pytest.mark.parametrize("gradient", [None, lambda model: None])
+def test_without_a_gradient_each_movement_costs_one_evaluation(gradient):
+    (movements, exact), (loss, calls) = small_round(), counted_loss()
+    assert np.array(movements.scores(loss, gradient)) == pytest.approx(exact, abs=0.002 * abs(exact).max())
+    assert len(calls) == 2 * 4 + 2
+
+
+def test_an_update_that_is_wholly_new_is_evaluated_once():
+    loss, calls = counted_loss()
+    # Halfway is 0.15, where the slope is -0.35. A step of a twentieth adds a fortieth of the movement's square.
+    assert gains(rows([-0.4], [-0.2]), 2, F, blob(0.0), loss) == pytest.approx([0.069, 0.03475], abs=1e-6)
+    assert len(calls) == 2 + 2
+
+
+@pytest.mark.parametrize(
+    "rounding",
+    [{"seen": np.float16}, {"returned": lambda loss: round(loss, 3)}, {"returned": lambda loss: round(loss, 2)}],
+    ids=["weights in 16 bits", "three decimals", "two decimals"],
+)
+def test_a_coarse_loss_is_compared_between_both_ends_of_each_movement(rounding):
+    (movements, exact), (loss, calls), differences = small_round(), counted_loss(**rounding), Differences()
+    counts = []
+    for _ in range(3):
+        calls.clear()
+        assert np.array(movements.scores(loss, None, differences)) == pytest.approx(exact, abs=0.2 * abs(exact).max())
+        counts.append(len(calls))
+    assert counts[0] == counts[1] > counts[2] == 4 * 4  # Small steps are tried in two rounds.
+
+
+def test_one_coarse_round_does_not_end_the_small_steps():
+    movements, differences = small_round()[0], Differences()
+    for _ in range(3):
+        movements.scores(lambda model: 1.0, None, differences)
+        loss, calls = counted_loss()
+        movements.scores(loss, None, differences)
+        assert len(calls) == 2 * 4 + 2
 
 
 def test_shrinking_the_initial_model_helps_but_has_no_novelty():

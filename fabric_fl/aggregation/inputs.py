@@ -52,7 +52,7 @@ class RoundInputs:
             `model`.
         f: Fraction bits of the fixed-point quantisation.
         bound: The largest magnitude of a quantised value.
-        server: Specification of the task's server optimiser; see `server_step`.
+        server: Specification of the task's server optimiser in this round; see `step_for_model`.
         rule: Specification of the task's aggregation rule; see `robust_rule`.
         groups: With secure aggregation, each group's members and their weights. Only complete groups are summed.
         pieces: In a linked analysis, the length of each secret share, by party and name; see secret_shares.py.

@@ -7,7 +7,8 @@ therefore gets the same bytes.
 
 The adaptive steps are Algorithm 2 of Reddi et al., with names as in `tff.learning.optimizers`. TFF differs in two
 places: its Adam and Yogi correct the bias of the first rounds (a factor of the learning rate that depends only on the
-round), which the paper's do not, and its Adagrad adds epsilon under the square root instead of to it.
+round), which the paper's do not, and its Adagrad adds epsilon under the square root instead of to it. A task's
+`bias_correction` gives FedAdam that factor: see `step_for_model`.
 
 References:
     McMahan et al. 2017, Communication-Efficient Learning of Deep Networks from Decentralized Data (FedAvg).
@@ -22,6 +23,7 @@ import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
+from itertools import repeat
 from types import MappingProxyType
 from typing import Any, ClassVar, Protocol
 
@@ -194,7 +196,7 @@ class ModelStep:
     subtracted from the weights, and the optimiser's other arrays keep their initial values.
 
     Args:
-        spec: The task's `server`. Positions in its `statistics` that the model does not have are ignored.
+        spec: The result of `step_for_model`. Positions in its `statistics` that the model does not have are ignored.
         layout: Names and shapes of the model's tensors.
     """
 
@@ -214,13 +216,30 @@ class ModelStep:
         return after
 
 
+def step_for_model(server: Mapping[str, Any], j: int) -> dict[str, Any]:
+    """Return a task's `server` for the round of model `j`, with any `bias_correction` applied to its learning rate.
+
+    The powers are repeated products, because `pow` is not correctly rounded on every machine.
+
+    References:
+        Kingma and Ba 2015, Adam: A Method for Stochastic Optimization, the end of section 2.
+    """
+    spec = dict(server)
+    if (first := spec.pop("bias_correction", None)) is not None:
+        power_1, power_2 = (math.prod(repeat(decimal(spec[name]), first + j - 1)) for name in ("beta_1", "beta_2"))
+        spec["learning_rate"] = repr(decimal(spec["learning_rate"]) * math.sqrt(1.0 - power_2) / (1.0 - power_1))
+    return spec
+
+
 def server_step(spec: Mapping[str, Any]) -> ServerStep:
     """Build a server optimiser from a task's specification, e.g. `{"step": "fedavg", "learning_rate": "1"}`.
+
+    It ignores `statistics`, which `ModelStep` applies, and `bias_correction`, which `step_for_model` applies.
 
     Raises:
         AggregationError: The optimiser is unknown, or its parameters are invalid.
     """
-    spec = {name: value for name, value in spec.items() if name != "statistics"}
+    spec = {name: value for name, value in spec.items() if name not in ("statistics", "bias_correction")}
     kind = STEPS.get(spec.get("step", ""))
     if kind is None or set(spec) != {"step", *(field.name for field in fields(kind))}:
         raise AggregationError(

@@ -26,6 +26,7 @@ from fabric_fl.aggregation import (
 from fabric_fl.aggregation.codec import DTYPES, model_header, state_header
 from fabric_fl.aggregation.header import Header
 from fabric_fl.aggregation.inputs import expected_header
+from fabric_fl.aggregation.server_optimizers import step_for_model
 from fabric_fl.audit.finding import Finding
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
 from fabric_fl.learning.registry import kind_of, pieces_of
@@ -159,7 +160,7 @@ def round_inputs(
         f=task.quantisation.f,
         bound=task.quantisation.bound,
         max_examples=task.max_examples,
-        server=task.server.to_json(),
+        server=step_for_model(task.server.to_json(), round_.j),
         rule=task.aggregation.to_json(),
         groups=groups,
         pieces=pieces,

@@ -87,6 +87,10 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
         if library is not None:
             compare = partial(library.require_same_training, original.model, loss, optimizer, described)
     _convert_optimizers(fields)
+    if "config" in fields:  # Unlike other decimals, its numbers keep all their digits.
+        from fabric_fl.learning.task_config import config_text
+
+        fields["config"] = config_text(fields["config"])
     continues = isinstance(model, Mapping) and "from" in model
     # `sealed` sends an update in one transaction. A masked task needs no such setting, and a continuation inherits it.
     if "masking" not in fields and (not continues or "masking" in turned_off):

@@ -12,7 +12,7 @@ from fl_chaincode.specification import SETTINGS, narrow_bits
 # These fields are inherited unless the new task sets them or turns them off. `worth` is the ledger's name of `benefit`.
 _ALWAYS = (
     *("rounds", "patience_s", "max_examples", "purpose", "privacy", "metrics", "worst", "worth", "seed", "own"),
-    *("training", "server", "aggregation", "quantisation", "scoring", "stop", "masking"),
+    *("training", "server", "aggregation", "quantisation", "scoring", "stop", "masking", "config"),
 )
 _CHOICES = {"server": "step", "aggregation": "rule", "scoring": "rule", "stop": "metric"}
 """For each nested field, the setting that selects an option. Its other settings depend on that option."""

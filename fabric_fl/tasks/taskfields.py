@@ -12,7 +12,7 @@ from fabric_fl.aggregation.millionths import ERROR_METRICS
 from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F, round_bytes
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
-from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
+from fl_chaincode.specification import CUMULATIVE, FEDPROX, MAX_CONFIG, RULES, STEPS
 
 _DEFAULT_MAX_SELECTED = 8
 """How many trainers take part in each round, at most, if the file does not say it."""
@@ -155,6 +155,11 @@ FIELDS: Mapping[str, TaskField] = {
     "own": TaskField(
         'patterns of the weights that stay with each organisation, such as ["head.*"]',
         otherwise="all weights are shared",
+    ),
+    "config": TaskField(
+        f"public settings for your own code, such as {{lr: 0.1}}: numbers, texts and booleans, in at most {MAX_CONFIG:,} "
+        "characters",
+        otherwise="none",
     ),
     "server": TaskField("how the mean update changes the model", {"step": "fedavg", "learning_rate": "1"}),
     "aggregation": TaskField(

@@ -24,6 +24,7 @@ from fabric_fl.data.schemafile import UNANSWERED
 from fabric_fl.data.spec import read_terms
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import ModelError
+from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.metrics import check_metrics
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
 from fabric_fl.learning.registry import (
@@ -53,7 +54,7 @@ _MODEL = "{kind: numpy-mlp}"
 """The default model for a task with a schema. It needs no TensorFlow."""
 _LINKED_MODEL = "{kind: logistic}"
 _FILES = ("architecture", "loss", "initial")
-OPTIONAL_FEATURES = ("masking", "privacy", "stop", "metrics", "worst", "seed", "own")
+OPTIONAL_FEATURES = ("masking", "privacy", "stop", "metrics", "worst", "seed", "own", "config")
 """Fields that the value `none` turns off, so that a continuing task does not inherit them."""
 _START = {"joined": "joined", "at once": None}
 _DECIMALS = {
@@ -207,8 +208,10 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
     given = {
         name: field.plain()
         for name, field in fields.items()
-        if name not in ("model", "policy", "link", "numbers", "plan", "worth")
+        if name not in ("model", "policy", "link", "numbers", "plan", "worth", "config")
     }
+    if "config" in fields:
+        given["config"] = _read_config(fields["config"])
     for name, part in Task.NESTED.items():
         if name not in ("model", "privacy") and isinstance(given.get(name), dict):  # files have other fields there
             fields[name].mapping((), tuple(part.__annotations__))
@@ -227,6 +230,16 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
     elif "worth" in fields:
         turned_off.append("worth")
     return given, notes
+
+
+def _read_config(given: Field) -> str:
+    """Return the field `config` as the ledger stores it. A file may have the table, or the ledger's text."""
+    from fabric_fl.learning.task_config import config_of, config_text
+
+    try:
+        return config_text(given.json() if given.is_mapping else config_of(given.string(".+", "names with values")))
+    except OptionError as error:
+        raise given.error(f"{error.message}. {error.remedy}") from error
 
 
 def _build_draft(

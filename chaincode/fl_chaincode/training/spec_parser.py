@@ -17,6 +17,7 @@ from fl_chaincode.specification import (
     CUMULATIVE,
     FEDPROX,
     MASKING,
+    MAX_CONFIG,
     ROBUST,
     RULES,
     SCAFFOLD,
@@ -102,6 +103,7 @@ def specification(what: str, text: str) -> Task:
             own=fields.sorted_unique("own", args.text(200), low=1) if "own" in fields else None,
             sending=fields.take("sending", args.nullable(args.one_of("sealed"))) if "sending" in fields else None,
             bits=fields.take("bits", args.nullable(_BITS)) if "bits" in fields else None,
+            config=fields.take("config", args.nullable(args.text(MAX_CONFIG))) if "config" in fields else None,
         )
     _check_task_consistency(task)
     return task
@@ -253,6 +255,8 @@ def _decode_server_optimiser_spec(fields: Fields) -> ServerSpec:
         rate = fields.take("learning_rate", _decode_positive_decimal)
         options = {name: _decode_optimiser_setting(fields, name) for name in STEPS[step]}
         statistics = fields.sorted_unique("statistics", _POSITION, low=1) if "statistics" in fields else None
+        is_corrected = step == "fedadam" and "bias_correction" in fields
+        correction = fields.integer("bias_correction", 1, 2) if is_corrected else None
     if "epsilon" in options and _is_zero_decimal(options["epsilon"]):
         # The step divides by epsilon plus the root of the preconditioner, a running total or mean of squared updates.
         # Only FedAdagrad's preconditioner never shrinks, so only there does a positive start keep the divisor above 0.
@@ -260,7 +264,7 @@ def _decode_server_optimiser_spec(fields: Fields) -> ServerSpec:
             raise invalid("server.epsilon", "above 0")
         if _is_zero_decimal(options["initial_preconditioner_value"]):
             raise invalid("server.epsilon", "above 0 where initial_preconditioner_value is 0")
-    return ServerSpec(step, rate, **options, statistics=statistics)
+    return ServerSpec(step, rate, **options, statistics=statistics, bias_correction=correction)
 
 
 def _decode_optimiser_setting(fields: Fields, name: str) -> str:

@@ -37,6 +37,7 @@ from fl_chaincode.specification import ModelSpec
 
 # TFF's Adam and Yogi apply a bias correction in the first rounds, and the validators' server steps do not. At this step
 # count the correction is a factor of one, so TFF continues as the validators would.
+_BARE = "Export it without the server step's state: `fabric-fl models export TASK --as keras --out FILE`."
 _STEP_WITHOUT_BIAS_CORRECTION = 1 << 24
 
 _KERAS_OPTIMIZERS = {"sgd": "SGD", "sgdm": "SGD", "adam": "Adam", "adamw": "AdamW", "yogi": "Adam"}
@@ -134,9 +135,13 @@ def learning_process(task: Task) -> Any:
     """Return a TensorFlow Federated FedAvg process with the task's model, client optimizer and server optimizer.
 
     Raises:
-        ModelError: The task's model is not a Keras model.
+        ModelError: The task's model is not a Keras model, or its server step corrects the bias.
     """
     require_keras(task)
+    if task.server.bias_correction is not None:
+        raise ModelError(
+            "a server step with `bias_correction` cannot be exported", code="FL-MODEL-OPTION", remedy=_BARE
+        )
     interface = Interface.of(build_keras_model(task.model.architecture), task.model.loss)
     algorithms, training = libraries().tff.learning.algorithms, task.training
     return algorithms.build_weighted_fed_avg(
@@ -225,5 +230,5 @@ def _server_optimizer(step: ServerStep) -> Any:
     raise ModelError(
         f"TFF has no server optimizer like {type(step).__name__}",
         code="FL-MODEL-OPTION",
-        remedy="Export it without the server step's state: `fabric-fl models export TASK --as keras --out FILE`.",
+        remedy=_BARE,
     )

@@ -22,6 +22,7 @@ from fabric_fl.learning.own_code.local_metrics import numbers_in
 from fabric_fl.learning.own_code.models import values_of
 from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
+from fabric_fl.learning.task_config import config_of
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.learning.trainer_checks import require_count
 from fl_chaincode.records import Task
@@ -132,12 +133,13 @@ class ClientTrainer(OwnCodeTrainer):
     ) -> tuple[Any, Any, Any]:
         """Call the client's `fit` or `evaluate` with the round's `config`, and check that it returns three values."""
         config = {
-            "server_round": self._round,
             "epochs": task.epochs,
             "batch_size": task.batch_size,
             "learning_rate": float(task.learning_rate),
             "optimizer": task.optimizer,
             **settings_of(task.optimizer, task.settings),
+            **config_of(task.config),
+            "server_round": self._round,
         }
         with self.site.calling(method):
             returned = getattr(self._client, method)(parameters, config)

@@ -9,6 +9,7 @@ from typing import Any, NoReturn, Self
 
 from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.optimizers import settings_of
+from fabric_fl.learning.task_config import Scalar, config_of
 from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
@@ -41,6 +42,7 @@ class Job:
         private: In a task with `privacy`, `job.private(model, optimizer, data)` returns the optimizer and the batches
             with which a PyTorch loop is differentially private.
         examples: The number of training examples, in a task from `weights_of`; otherwise 0.
+        config: The task's `config`, which its creator has chosen.
     """
 
     epochs: int
@@ -57,6 +59,7 @@ class Job:
     log: Callable[..., None] = lambda **_: None
     private: Callable[[Any, Any, Any], tuple[Any, Iterable[Any]]] = field(default=_without_privacy, repr=False)
     examples: int = 0
+    config: Mapping[str, Scalar] = field(default_factory=dict)
 
     @classmethod
     def of(cls, task: TrainingTask, seed: int, device: Any = None, **own: Any) -> Self:
@@ -66,7 +69,7 @@ class Job:
         """
         settings = settings_of(task.optimizer, task.settings)
         fixed = (task.epochs, float(task.learning_rate), task.batch_size, task.optimizer)
-        return cls(*fixed, seed, device, settings, task.round, **own)
+        return cls(*fixed, seed, device, settings, task.round, config=config_of(task.config), **own)
 
 
 def track_reads(job: Job) -> tuple[Job, set[str]]:

@@ -245,6 +245,7 @@ EVERY_FIELD = {
         "beta_2": "0.95",
         "epsilon": "0.002",
         "initial_preconditioner_value": "0.1",
+        "bias_correction": 2,
     },
     "quantisation": {"f": 22, "bound": 1 << 26},
     "max_examples": 999,
@@ -262,6 +263,7 @@ EVERY_FIELD = {
     "worth": "none",
     "seed": 7,
     "bits": 16,
+    "config": '{"lr":1e-13,"name":"ü"}',
 }
 
 

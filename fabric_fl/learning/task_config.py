@@ -1,4 +1,4 @@
-"""A task's `config`: a public table of settings for the organisations' own code, which the ledger stores as JSON text."""
+"""A task's `config`: public settings for the organisations' own code, which the ledger stores as JSON text."""
 
 from __future__ import annotations
 

@@ -157,8 +157,8 @@ FIELDS: Mapping[str, TaskField] = {
         otherwise="all weights are shared",
     ),
     "config": TaskField(
-        f"public settings for your own code, such as {{lr: 0.1}}: numbers, texts and booleans, in at most {MAX_CONFIG:,} "
-        "characters",
+        f"public settings for your own code, such as {{lr: 0.1}}: numbers, texts and booleans, in at most "
+        f"{MAX_CONFIG:,} characters",
         otherwise="none",
     ),
     "server": TaskField("how the mean update changes the model", {"step": "fedavg", "learning_rate": "1"}),

@@ -93,7 +93,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   └── OpenQuestionError            its owner must answer a question first
     ├── TaskFileError                    a task file is not valid
     ├── UnknownNameError                 no organisation has this name
-    └── WorkerError                      the process that aggregates has failed
+    └── WorkerError                      a process that aggregates or trains has failed
 """
 
 from __future__ import annotations

@@ -1,0 +1,247 @@
+"""Worker processes that hold objects for this process, and run their methods.
+
+A call behaves like a local one: its errors, warnings, log records and printed text arrive in this process. loky starts
+the workers, so the user's program is not imported again, and cloudpickle sends functions from scripts and notebooks.
+A pool would not do, because its calls may go to any process, and it replaces processes that grow. Pickles pass only
+through private pipes between a process and its own children.
+"""
+
+from __future__ import annotations
+
+import logging
+import multiprocessing
+import os
+import pickle
+import signal
+import sys
+import threading
+import warnings
+from collections import defaultdict
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import count
+from multiprocessing.connection import Connection
+from multiprocessing.util import Finalize
+from pathlib import Path
+from typing import Any
+from weakref import WeakValueDictionary
+
+import cloudpickle
+from loky.backend.process import LokyProcess
+
+from fabric_fl.aggregation.errors import WorkerError
+from fabric_fl.sdk import worker_process
+from fabric_fl.sdk.worker_process import outcome_of, value_of
+
+_THREAD_LIMITS = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "TF_NUM_INTRAOP_THREADS")
+_POLL_S = 0.25
+_keys = count()
+_shown_warnings: defaultdict[str, dict[Any, Any]] = defaultdict(dict)  # by file, for all workers together
+
+
+class Worker:
+    """A child process that runs one call at a time. It ends with `close` or with this process, as do its children.
+
+    Args:
+        threads: The number of threads for each numerical library, unless the environment sets one.
+    """
+
+    def __init__(self, threads: int = 1) -> None:
+        limits = dict.fromkeys(_THREAD_LIMITS, str(threads)) | {"TF_NUM_INTEROP_THREADS": "1"}
+        self._environment = limits | dict(os.environ)
+        self._callbacks: WeakValueDictionary[int, Callback] = WeakValueDictionary()
+        # Only this thread uses the pipe, so that Ctrl-C never leaves half a message in it.
+        self._courier = ThreadPoolExecutor(1, "worker")
+        self._lock = threading.Lock()
+        self._is_closed = False
+        self._start()
+        # At the program's end, `multiprocessing` calls this before it waits for its processes.
+        self._close_once = Finalize(None, self._close, exitpriority=0)
+
+    def preload(self, *modules: str) -> None:
+        """Let the worker import modules, without waiting for it. A module that fails to load is skipped."""
+        self._courier.submit(self._exchange, _request("preload", sys.path, Path.cwd(), modules))
+
+    def place(self, item: object) -> Remote:
+        """Copy an object into the worker, and return its handle. If the process has died, a new one is started.
+
+        Raises:
+            PicklingError: The object cannot be pickled here, or cannot be rebuilt there.
+        """
+        key = next(_keys)
+        try:
+            self._call("place", sys.path, Path.cwd(), key, cloudpickle.dumps(item), may_restart=True)
+        except WorkerError:
+            raise
+        except Exception as error:  # Pickling runs the object's own code, which may raise anything.
+            raise pickle.PicklingError(str(error)) from error
+        return Remote(self, key)
+
+    def callback(self, function: Callable[..., Any]) -> Callback:
+        """Return a stand-in for a function, whose copy in the worker calls the function in this process.
+
+        The copy works for as long as the stand-in exists. The function must not call this worker.
+        """
+        callback = Callback(function, next(_keys))
+        self._callbacks[callback.key] = callback
+        return callback
+
+    def close(self) -> None:
+        """End the process at once. Calls that have not returned raise `WorkerError`."""
+        self._close_once()
+
+    def _close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+            self._kill()
+        self._courier.shutdown()
+        self._pipe.close()
+
+    def _start(self) -> None:
+        self._pipe, other_end = multiprocessing.Pipe()
+        arguments = (other_end, os.getpid(), multiprocessing.get_start_method(allow_none=True))
+        with other_end:
+            self._process = LokyProcess(target=worker_process.serve, args=arguments, env=self._environment)
+            self._process.start()
+        self._is_running = True
+
+    def _kill(self) -> None:
+        if self._is_running:
+            self._is_running = False
+            self._process.terminate()  # A process that is still starting has no group yet.
+            worker_process.kill_group(self._process.pid)
+            self._process.join()
+
+    def _call(self, action: str, *arguments: Any, may_restart: bool = False) -> Any:
+        """Run a method of the worker's `_Host`, and return its result or raise its error."""
+        request = _request(action, *arguments)
+        with self._lock:
+            if self._is_closed:
+                raise _closed_error()
+            call = self._courier.submit(self._exchange, request, may_restart=may_restart)
+        try:
+            while not wait([call], _POLL_S).done:  # An endless wait would miss a signal that another thread receives.
+                pass
+        except KeyboardInterrupt:
+            if not call.cancel() and not call.done():
+                os.kill(self._process.pid, signal.SIGINT)
+            raise
+        return value_of(call.result())
+
+    def _exchange(self, request: bytes, *, may_restart: bool = False) -> bytes:
+        """Send a request, handle what the worker reports meanwhile, and return the pickled outcome."""
+        with self._lock:
+            if may_restart and not (self._is_closed or (self._is_running and self._process.is_alive())):
+                self._kill()
+                self._pipe.close()
+                self._start()
+        with suppress(OSError):  # If the process has died, `_receive` reports that.
+            self._pipe.send((None, request))
+        failures = []
+        while (message := self._receive())[0] != "outcome":
+            try:
+                self._handle(*message)
+            except Exception as error:  # noqa: BLE001 - It is raised below. A filter can turn a warning into an error.
+                failures.append(error)
+        if failures:
+            raise failures[0]
+        outcome: bytes = message[1]
+        return outcome
+
+    def _receive(self) -> Any:
+        with suppress(EOFError, OSError):
+            if _has_message(self._pipe, self._process):
+                return self._pipe.recv()
+        with self._lock:
+            self._kill()
+        if self._is_closed:
+            raise _closed_error()
+        code = self._process.exitcode or 0
+        raise WorkerError(
+            "a worker process has ended " + (f"by signal {-code}" if code < 0 else f"with status {code}"),
+            remedy="Signal 9 usually means a lack of memory: use fewer `processes`. Otherwise, run without `processes` "
+            "to find the cause. The same call of `train` continues the task.",
+        )
+
+    def _handle(self, kind: str, *details: Any) -> None:
+        if kind == "callback":
+            ticket, key, arguments = details
+            self._pipe.send((ticket, outcome_of(lambda: self._callbacks[key](*value_of(arguments)))))
+        else:
+            _REPORTS[kind](*details)
+
+
+@dataclass(frozen=True)
+class Remote:
+    """The handle of an object in a worker. Any thread may use it."""
+
+    worker: Worker
+    key: int
+
+    def call(self, method: str, /, *arguments: Any, **keywords: Any) -> Any:
+        """Call a method of the object with copies of the arguments; return a copy of its result, or raise its error.
+
+        Raises:
+            WorkerError: The process that held the object has ended.
+        """
+        return self.worker._call("call", self.key, method, arguments, keywords)
+
+    def release(self) -> None:
+        """Let the worker forget the object."""
+        with suppress(WorkerError):
+            self.worker._call("release", self.key)
+
+
+@dataclass(frozen=True)
+class Callback:
+    """A function that stays in this process, also if it is pickled for a worker."""
+
+    function: Callable[..., Any]
+    key: int
+
+    def __call__(self, *arguments: Any) -> Any:
+        return self.function(*arguments)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return worker_process.ParentFunction, (self.key,)
+
+
+def _request(action: str, *arguments: Any) -> bytes:
+    """Pickle a request, with the levels of this process's loggers, which the worker adopts."""
+    loggers = {"": logging.root, **logging.root.manager.loggerDict}
+    levels = {name: logger.level for name, logger in loggers.items() if isinstance(logger, logging.Logger)}
+    request: bytes = cloudpickle.dumps((levels, action, arguments))
+    return request
+
+
+def _has_message(pipe: Connection, process: LokyProcess) -> bool:
+    """Wait for a message; False if the process ends first. Its children may keep the pipe open."""
+    while not pipe.poll(_POLL_S):
+        if not process.is_alive():
+            return False
+    return True
+
+
+def _closed_error() -> WorkerError:
+    return WorkerError("the worker processes have ended with their network", remedy="Call this before it is closed.")
+
+
+def _log(fields: dict[str, Any], was_handled: bool) -> None:
+    """Pass a worker's record to the loggers. A library's own handler, which has shown it there, does not repeat it."""
+    record = logging.makeLogRecord(fields)
+    logger = logging.getLogger(record.name)
+    if logger.isEnabledFor(record.levelno) and (logging.root.handlers or not was_handled):
+        (logging.root if was_handled else logger).handle(record)
+
+
+def _warn(text: str, category: bytes, file: str, line: int, module: str | None) -> None:
+    warnings.warn_explicit(text, value_of(category), file, line, module or file, _shown_warnings[file])
+
+
+def _write(stream: str, text: str) -> None:
+    print(text, end="", file=getattr(sys, stream), flush=True)
+
+
+_REPORTS: dict[str, Callable[..., None]] = {"log": _log, "warning": _warn, "text": _write}

@@ -35,15 +35,17 @@ class Scores:
         return {"metrics": dict(self.metrics), "scores": dict(self.scores), **new}
 
 
-def score_scale(first_loss: float) -> float:
-    """Return the factor by which a validator scales its scores, so that very small or large losses suit the ledger.
+def score_scale(first: Mapping[str, float]) -> float:
+    """Return the factor by which a validator scales its scores, given the initial model's metrics on its records.
 
-    Scores are changes of the loss, stored as whole millionths. The factor is 1 if the initial model's loss is between
-    0.01 and 10,000. Otherwise it scales that loss to the nearer of these two limits, so that validators with similar
-    losses have similar factors.
+    Scores are changes of the loss, stored as whole millionths. A loss can have the unit of the target, so they are
+    divided by the initial loss: payments are then the same for prices in euros and in thousands. The loss of a
+    classifier, which reports `accuracy`, has no unit, and is scaled only as far as needed to lie within 0.01 to 10,000.
     """
-    size = abs(first_loss)
-    return min(max(size, 0.01), 1e4) / size if 1e-50 < size < 1e50 else 1.0
+    size = abs(first["loss"])
+    if not 1e-50 < size < 1e50:
+        return 1.0
+    return (min(max(size, 0.01), 1e4) if "accuracy" in first else 1.0) / size
 
 
 def leave_one_out(included: Iterable[str], loss: Callable[[frozenset[str]], float]) -> dict[str, int]:

@@ -17,6 +17,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.contributions import contributions
 from fabric_fl.reporting.pay import pay_rounds
 from fabric_fl.reporting.score_findings import IdleRounds
+from fabric_fl.scoring.leave_one_out import score_scale
 from fl_chaincode.records import Merit
 
 A, B, C = ORGANISATIONS
@@ -74,3 +75,15 @@ def test_result_scores_separate_training_from_checking_if_a_trainer_is_no_valida
         *([f"{scores[name].training}", checking, f"{scores[name].payment}"] for name, checking in checked.items()),
     ]
     assert sum(score.training for score in scores.values()) == 900
+
+
+@pytest.mark.parametrize("unit", [1e-9, 1, 1e10])
+def test_validators_with_different_first_losses_score_on_one_scale_in_any_unit(unit: float) -> None:
+    halved = [unit * loss / 2 * score_scale({"loss": unit * loss}) for loss in (0.2, 0.5)]
+
+    assert halved == pytest.approx([0.5, 0.5])
+
+
+@pytest.mark.parametrize(("loss", "scale"), [(2.3, 1), (0.001, 10), (0, 1)])
+def test_scores_of_a_classifier_are_scaled_only_if_they_would_vanish(loss: float, scale: float) -> None:
+    assert score_scale({"loss": loss, "accuracy": 0.9}) == pytest.approx(scale)

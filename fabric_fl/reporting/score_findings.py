@@ -1,11 +1,9 @@
-"""Detect from a task's contribution scores which organisations sent zero, copied or harmful updates, and say so.
+"""Name the organisations that earn far less than the others, or whose updates were useless, and say why.
 
-It needs the scoring rule `merit`, which gives each update two scores: how much it lowered the loss, and how much of
-that earlier updates do not explain (its novelty).
-
-An organisation's contribution (1 is average) covers the whole task, so it can stay near 1 while the organisation sends
-nothing useful. It is also near 1 for everyone if the validators disagree. This module detects both cases from the
-scores that validators revealed on the ledger.
+Reasons come from the accounts (`Merit`) that set the payments, so that no sentence contradicts these. A contribution
+(1 is average) covers the whole task, so it can stay near 1 while an organisation sends nothing useful. Such rounds are
+found in the scores that validators revealed. Under `merit`, each update has two: how much it lowered the loss, and how
+much of that earlier updates do not explain (its novelty). Under other rules, only low contributions are reported.
 """
 
 from __future__ import annotations
@@ -13,15 +11,16 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from statistics import median_high
+from statistics import fmean, median_high
 from typing import TYPE_CHECKING
 
 from fabric_fl._text import count_of
 from fabric_fl.ledger.display_names import all_of, listed
+from fabric_fl.reporting.contributions import contributions, relative
 from fabric_fl.reporting.masking_notice import scored_groups
 from fl_chaincode.incentives import merit_rule
 from fl_chaincode.incentives.settlement import complete_openings
-from fl_chaincode.incentives.standing_rule import AVERAGE, MIN_SCORERS, Units
+from fl_chaincode.incentives.standing_rule import MIN_SCORERS, Units
 from fl_chaincode.records import Merit, Opening, Settlement, Task
 
 if TYPE_CHECKING:
@@ -35,7 +34,7 @@ _NEGLIGIBLE = 500
 """A novelty score counts as 0 if the typical update's is this many times as large."""
 
 _BY_CHANCE = 10
-"""Honest updates sometimes raise the loss, so harm is reported only if it occurs in over 1 / `_BY_CHANCE` of rounds."""
+"""Honest updates sometimes raise the loss, so clear harm in at most 1 / `_BY_CHANCE` of the rounds is chance."""
 
 _DOUBTFUL = 3
 """Scores are too uncertain if `merit_rule.neutral_points` is this many times the typical score.
@@ -43,7 +42,9 @@ _DOUBTFUL = 3
 An update that does not help at all is then still rated 0.75 of the typical one.
 """
 
-_NEAR_AVERAGE = AVERAGE // 5
+_NEAR_AVERAGE = 0.2
+_LOW = 0.4
+"""A member is named if its contribution is below this, now or on average over its rounds."""
 
 INDISTINCT = "The scorers could not tell the members apart: they disagree too much, so every contribution is near 1."
 UNCOMPARED = "The scorers could not tell the members apart: each round had only one update, which counts as average."
@@ -53,16 +54,14 @@ UNCOMPARED = "The scorers could not tell the members apart: each round had only 
 class IdleRounds:
     """The numbers of rounds in which the update of a member, or of a secure aggregation group, was useless.
 
-    Each round counts as at most one of `zero`, `copies` and `harmful`.
-
     Attributes:
         scored: Rounds in which at least two other validators scored the update.
         zero: Rounds in which the update had no effect on the loss.
         copies: Rounds in which the update only repeated earlier ones that all members could read, while the round's
             typical update did not. A copy is not recognised if noise was added to it, or if it lowered the loss of
             fewer than two validators.
-        harmful: Rounds in which the update raised the other validators' loss clearly more than the typical update did.
-            It is 0 if that was rare enough to be chance.
+        harmful: Rounds in which the update's score was negative. It is 0 unless the total of all rounds is negative
+            too, and either the contribution is low or the harm was too clear to be chance.
     """
 
     scored: int
@@ -79,55 +78,108 @@ class IdleRounds:
 
 @dataclass(frozen=True)
 class ScoreFindings:
-    """Warnings about a task's scores: that members sent useless updates, or that the members cannot be ranked.
+    """What a task's scores say about single members, and whether they can rank the members at all.
 
     Attributes:
-        idle: By MSP ID, in how many rounds a member's update was zero, copied or harmful. Members without such rounds
-            are omitted. With secure aggregation, each member has its group's numbers.
+        idle: By MSP ID, in how many rounds a member's update was useless. Members without such rounds are omitted.
+            With secure aggregation, each member has its group's numbers.
         indistinct: A sentence that says why the scores cannot rank the members; None if they can.
-        notes: All these warnings as sentences, whose MSP IDs `display_names.named` can expand to organisations' names.
+        reasons: By MSP ID, the sentences about each member that is idle or has a low contribution, the lowest first.
+            `display_names.named` expands their MSP IDs to organisations' names.
     """
 
     idle: Mapping[str, IdleRounds] = field(default_factory=dict)
     indistinct: str | None = None
-    notes: tuple[str, ...] = ()
+    reasons: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """All findings as sentences, those about a masking group only once."""
+        return (*dict.fromkeys(self.reasons.values()), *filter(None, [self.indistinct]))
+
+
+@dataclass(frozen=True)
+class _Work:
+    """What the ledger says about the updates of one trainer or masking group.
+
+    Attributes:
+        contribution: Its contribution after the last round.
+        mean: The mean of the contributions by which its rounds were paid.
+        merit: Its accounts; None under other rules than `merit`.
+        rounds: How many of its rounds have each label of `_labels`.
+    """
+
+    members: Sequence[str]
+    contribution: float
+    mean: float
+    merit: Merit | None
+    rounds: Counter[str]
+
+    @property
+    def is_low(self) -> bool:
+        return min(self.contribution, self.mean) < _LOW
+
+    @property
+    def is_harmful(self) -> bool:
+        is_clear = _BY_CHANCE * self.rounds["clearly harmful"] > self.rounds["scored"]
+        is_negative = self.merit is not None and self.merit.helped.own < 0
+        return is_negative and self.contribution < (1 if is_clear else _LOW)
+
+    @property
+    def idle(self) -> IdleRounds | None:
+        harmful = self.rounds["negative"] if self.is_harmful else 0
+        rounds = IdleRounds(self.rounds["scored"], self.rounds["zero"], self.rounds["copy"], harmful)
+        return None if rounds == IdleRounds(rounds.scored) else rounds
 
 
 def read_score_findings(ledger: FLLedger, task: Task, settlements: Sequence[Settlement]) -> ScoreFindings:
-    """Read a task's revealed scores from the ledger, and return whose updates were zero, copied or harmful."""
+    """Read a task's revealed scores from the ledger, and return the findings about these settled rounds."""
     is_scored = task.scoring.by_merit and any(settlement.scores for settlement in settlements)
     return score_findings(task, settlements, ledger.records(Opening, {"task": task.id}) if is_scored else ())
 
 
-def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iterable[Opening]) -> ScoreFindings:
-    """Detect from validators' scores which members sent updates that were all zeros, were copied, or raised the loss.
-
-    The result also says if the scores are too uncertain to rank the members. It is empty unless the task uses the
-    scoring rule named `merit`.
+def score_findings(
+    task: Task, settlements: Sequence[Settlement], openings: Iterable[Opening], accounts: Iterable[Merit] = ()
+) -> ScoreFindings:
+    """Return which members have a low contribution or sent useless updates, and whether the scores rank the members.
 
     Args:
         task: The task.
-        settlements: The ledger's payment records of the rounds to examine, in order.
-        openings: The scores that validators have revealed, for at least these rounds.
+        settlements: The ledger's payment records of all settled rounds, in order.
+        openings: The scores that validators have revealed. Useless updates are counted only in their rounds.
+        accounts: The ledger's accounts after the last of these rounds. They are needed only if `openings` omits
+            rounds; otherwise they are recomputed.
     """
-    if not task.scoring.by_merit:
-        return ScoreFindings()
     groups = {group[0]: group for group in scored_groups(task)}
-    accounts = {unit: Merit.empty(task.id, unit) for unit in groups}
-    kinds: dict[str, Counter[str]] = {unit: Counter() for unit in groups}
-    most_updates = 0
-    for units, opened in _rounds(task, groups, settlements, openings):
-        assessment = merit_rule.assess(units, opened, {unit: accounts[unit] for unit in units})
-        accounts |= assessment.merits
-        most_updates = max(most_updates, len(assessment.helped))
-        for unit, kind in _kinds(units, opened, assessment.helped):
-            kinds[unit][kind] += 1
-    idle = {unit: rounds for unit, counts in kinds.items() if (rounds := _idle_rounds(counts))}
-    scored = [accounts[unit] for unit, counts in kinds.items() if counts]
-    indistinct = None if len(scored) < 2 else UNCOMPARED if most_updates == 1 else _indistinct(scored)
-    notes = [_idle_note(groups[unit], rounds) for unit, rounds in idle.items()]
-    by_member = {member: rounds for unit, rounds in idle.items() for member in groups[unit]}
-    return ScoreFindings(by_member, indistinct, (*notes, *filter(None, [indistinct])))
+    merits = {unit: Merit.empty(task.id, unit) for unit in groups if task.scoring.by_merit}
+    rounds: dict[str, Counter[str]] = {unit: Counter() for unit in groups}
+    for units, opened in _rounds(task, groups, settlements, openings) if merits else ():
+        assessment = merit_rule.assess(units, opened, {unit: merits[unit] for unit in units})
+        merits |= assessment.merits
+        for unit, label in _labels(units, opened, assessment.helped):
+            rounds[unit][label] += 1
+    merits |= {account.participant: account for account in accounts}
+    totals, means = contributions(task, settlements).totals, _mean_contributions(settlements)
+    scored = [
+        _Work(members, contribution, means.get(unit, contribution), merits.get(unit), rounds[unit])
+        for unit, members in groups.items()
+        if (contribution := totals[unit].contribution) is not None
+    ]
+    named = sorted((work for work in scored if work.idle or work.is_low), key=lambda work: work.contribution)
+    return ScoreFindings(
+        {member: idle for work in named if (idle := work.idle) for member in work.members},
+        _indistinct(scored, settlements),
+        {member: _sentences(work) for work in named for member in work.members},
+    )
+
+
+def _mean_contributions(settlements: Iterable[Settlement]) -> dict[str, float]:
+    """Return each trainer's or group's mean contribution in the rounds that included it, under a cumulative rule."""
+    values: dict[str, list[float]] = defaultdict(list)
+    for settlement in settlements:
+        for unit, contribution in relative(settlement.grades or {}).items():
+            values[unit].append(contribution)
+    return {unit: fmean(each) for unit, each in values.items()}
 
 
 def _rounds(
@@ -149,13 +201,13 @@ def _rounds(
         yield units, complete_openings(task, units, in_time)
 
 
-def _kinds(
+def _labels(
     units: Units, openings: Mapping[str, Opening], helped: Mapping[str, merit_rule.Tally]
 ) -> Iterator[tuple[str, str]]:
-    """Classify each scored update of a round, and yield pairs of its sender (a trainer or a group) and a label.
+    """Yield pairs of a sender (a trainer or a group) and each label that applies to its update in a round.
 
-    The label is `zero` if the update had no effect, `copies` if it only repeated earlier updates, `harmful` if it
-    raised the loss, and otherwise `useful`.
+    The labels are `scored`, `zero` (it had no effect), `copy` (it only repeated earlier updates), `negative` (its score
+    is) and `clearly harmful`.
     """
     if not helped:
         return
@@ -171,17 +223,18 @@ def _kinds(
     # The novelty score never exceeds the score for the loss, so the part that only reflects harm is subtracted.
     novelty = median_high(max(abs(new - min(0, score)) for score, new in scores) for scores in given.values())
     for unit, tally in helped.items():
+        yield unit, "scored"
         if effect >= _MEASURABLE and _is_majority([scores == (0, 0) for scores in given[unit]]):
             yield unit, "zero"
         elif novelty >= _MEASURABLE and _is_copy(given[unit], max(1, novelty // _NEGLIGIBLE)):
-            yield unit, "copies"
-        elif _is_harmful(tally, [score for score, _ in given[unit]]):
-            yield unit, "harmful"
-        else:
-            yield unit, "useful"
+            yield unit, "copy"
+        if tally.score < 0:
+            yield unit, "negative"
+        if _is_clearly_harmful(tally, [score for score, _ in given[unit]]):
+            yield unit, "clearly harmful"
 
 
-def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
+def _is_clearly_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
     """Return whether an update raised the held-out loss by more than the validators' disagreement can explain.
 
     An update also counts as harmful if all its validators agree closely that it raised the loss, while the round's
@@ -213,31 +266,44 @@ def _is_majority(votes: Sequence[bool]) -> bool:
     return 2 * sum(votes) > len(votes)
 
 
-def _idle_rounds(kinds: Counter[str]) -> IdleRounds | None:
-    """Return in how many rounds a member's update was zero, copied or harmful; None if there were no such rounds.
+def _sentences(work: _Work) -> str:
+    """Return what was found about a member's or group's updates, and its contribution with the reason for it."""
+    is_group, who, idle = len(work.members) > 1, all_of(work.members), work.idle
+    state = f" is {work.contribution:.2f}{_reason(work)}."
+    if idle is None:
+        return "The contribution of " + who + state
+    subject, owner = ("The combined updates of ", "Their") if is_group else ("The updates of ", "Its")
+    doubt = " Updates can also look harmful if a member's records differ from the others'." if idle.harmful else ""
+    return subject + who + f" were {idle}. {owner} contribution{state}{doubt}"
 
-    `kinds` counts the member's updates by these labels. Harmful updates are reported only if they occur in more than a
-    tenth of its scored rounds, because honest updates occasionally raise the loss too.
+
+def _reason(work: _Work) -> str:
+    """Return the clause that says why a contribution is low, or why harm has not made it low; else an empty text."""
+    merit = work.merit
+    if work.contribution >= _LOW:
+        if work.is_low:
+            return f", but it was lower before: {work.mean:.2f} on average"
+        return ", and not lower because the scorers disagree" if work.is_harmful else ""
+    if merit is None:
+        return ", because the updates scored far less than the others'"
+    if work.is_harmful:
+        return ", because the updates raised the others' loss in total"
+    if merit_rule.unscaled_contribution(merit) < merit_rule.ratio(merit.helped):
+        return ", because little in the updates was both new and helpful"
+    return ", because the updates helped far less than a typical member's"
+
+
+def _indistinct(scored: Sequence[_Work], settlements: Sequence[Settlement]) -> str | None:
+    """Return a notice if the scores cannot show which members helped the model more; otherwise None.
+
+    That is so if all members are paid near average, and the validators disagree so much that even a member that did
+    not help at all would be.
     """
-    scored = kinds.total()
-    harmful = kinds["harmful"] if _BY_CHANCE * kinds["harmful"] > scored else 0
-    rounds = IdleRounds(scored, kinds["zero"], kinds["copies"], harmful)
-    return None if rounds == IdleRounds(scored) else rounds
-
-
-def _idle_note(members: Sequence[str], rounds: IdleRounds) -> str:
-    """Return a sentence that says how often a member's or group's updates were zero, copied or harmful."""
-    subject = "The updates of " if len(members) == 1 else "The combined updates of "
-    doubt = " Updates can also look harmful if a member's records differ from the others'." if rounds.harmful else ""
-    return subject + all_of(members) + f" were {rounds}.{doubt}"
-
-
-def _indistinct(accounts: Sequence[Merit]) -> str | None:
-    """Return a notice if the scores are too uncertain to show which members helped the model more; otherwise None.
-
-    `accounts` has each member's cumulative scores. The notice is given if all members are rated near average, and the
-    validators disagree so much that even a member that did not help at all would be rated near average.
-    """
-    is_doubtful = all(merit_rule.neutral_points(each.helped) >= _DOUBTFUL * each.helped.typical for each in accounts)
-    is_level = all(abs(merit_rule.unscaled_contribution(each) - AVERAGE) <= _NEAR_AVERAGE for each in accounts)
+    accounts = [work.merit.helped for work in scored if work.merit is not None]
+    if len(accounts) < 2:
+        return None
+    if all(len(settlement.scores) < 2 for settlement in settlements):
+        return UNCOMPARED
+    is_doubtful = all(merit_rule.neutral_points(each) >= _DOUBTFUL * each.typical for each in accounts)
+    is_level = all(abs(value - 1) <= _NEAR_AVERAGE for work in scored for value in (work.contribution, work.mean))
     return INDISTINCT if is_doubtful and is_level else None

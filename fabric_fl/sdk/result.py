@@ -68,7 +68,7 @@ class Scores(PrintableTable, Mapping[str, Score]):
 
     Attributes:
         note: A sentence that says why no organisation was scored; empty if any was.
-        findings: Sentences that name members whose updates were missing, excluded, zero, copies or harmful, and that
+        findings: Sentences that name members with a low contribution, or with missing, excluded or useless updates, and
             warn if the scores do not distinguish the members.
     """
 

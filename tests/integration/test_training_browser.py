@@ -53,9 +53,8 @@ def test_a_person_finds_the_reason_for_a_payment_and_buys_compute_by_keyboard(ne
         reason = " ".join(page.locator("#reason").inner_text().split())
         assert reason.startswith(
             f"West was paid {before['West']} tokens: 125 for checking and {before['West'] - 125} for training. "
-            "Its updates were harmful in"
+            "The updates of West were harmful in"
         )
-        assert len(re.findall(r"\.(?: |$)", reason)) <= 3
         assert page.locator("table.payment tbody tr").count() == 5
         assert not page.get_by_text("Tokens are whole").is_visible()
         tab_to(page, page.get_by_text("The calculation, line by line"))

@@ -1,4 +1,4 @@
-"""Find the organisations whose updates were zero, copied or harmful, from the scores of a task's recent rounds."""
+"""Find the organisations that earn far less than the others, or whose recent updates were useless."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.score_findings import IdleRounds, ScoreFindings, score_findings
 from fabric_fl.web.queries.records import records_under
 from fabric_fl.web.queries.settlement_cache import until_next_settlement
-from fl_chaincode.records import Opening
+from fl_chaincode.records import Merit, Opening
 
 _SCORES = 12_000
 """About how many single scores a page reads. A round has one for each pair of a validator and an update."""
@@ -21,32 +21,31 @@ class Findings:
     """What `reporting.score_findings` found in a task.
 
     Attributes:
-        idle: By MSP ID, the members whose updates were zero, copies or harmful.
-        notes: A sentence about each of them.
+        idle: By MSP ID, the members whose updates were useless.
+        reasons: By MSP ID, the sentences about these members, and about those with a low contribution.
         indistinct: A sentence that says why the scorers could not tell the members apart; None if they could.
         newest: How many of the newest rounds were read; None if all were.
     """
 
     idle: Mapping[str, IdleRounds]
-    notes: tuple[str, ...]
+    reasons: Mapping[str, str]
     indistinct: str | None
     newest: int | None = None
 
     @classmethod
     def of(cls, found: ScoreFindings, newest: int | None = None) -> Findings:
-        """Return the warnings that a page shows about a task's updates, such as zero, copied or harmful ones.
+        """Return the findings for a page; `newest` is how many recent rounds were examined, or None for all."""
+        return cls(found.idle, found.reasons, found.indistinct, newest)
 
-        `found` has the warnings, derived from the updates' scores. `newest` is the number of recent rounds that were
-        examined, or None if all were. The warning that the scores cannot rank the organisations is kept only if all
-        rounds were examined.
-        """
-        notes = tuple(note for note in found.notes if note != found.indistinct)
-        return cls(found.idle, notes, found.indistinct if newest is None else None, newest)
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """The sentences about members, those about a masking group only once."""
+        return tuple(dict.fromkeys(self.reasons.values()))
 
 
 @until_next_settlement
 def recent_findings(reading: Snapshot, name: str) -> Findings:
-    """Return which organisations sent zero, copied or harmful updates in a task's recent rounds.
+    """Return the findings about a task's scores. Useless updates are counted only in its recent rounds.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -57,4 +56,5 @@ def recent_findings(reading: Snapshot, name: str) -> Findings:
     count = max(_FEWEST_ROUNDS, _SCORES // (task.k * len(task.validators)))
     read = settled[-count:]
     openings = (opening for settlement in read for opening in records_under(reading, Opening, name, settlement.round))
-    return Findings.of(score_findings(task, read, openings), count if len(settled) > count else None)
+    found = score_findings(task, settled, openings, records_under(reading, Merit, name))
+    return Findings.of(found, count if len(settled) > count else None)

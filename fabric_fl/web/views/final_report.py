@@ -68,7 +68,7 @@ class ClosingReport:
         contributions: Each organisation's contribution, or why there are none; None for an analysis.
         payments: What each organisation was paid for training and as a validator, including validators that did not
             train.
-        findings: Which organisations sent zero, copied or harmful updates.
+        findings: Whose contribution is low, or whose updates were useless.
     """
 
     task: Task
@@ -190,7 +190,7 @@ def closing_report(
         own: A sentence that compares the federated model with one trained only on this organisation's data.
         began_ms: When the task was created, in milliseconds since 1970.
         ended_ms: When its newest model was committed.
-        findings: Which organisations sent zero, copied or harmful updates. If None, this is derived from the scores on
+        findings: Whose contribution is low, or whose updates were useless. If None, this is derived from the scores on
             the ledger.
         measured: The metrics to draw, by round. If None, those of all rounds are read from the ledger.
 

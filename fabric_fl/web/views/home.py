@@ -66,7 +66,7 @@ class TrainingCard:
         summary: The task's state and progress, and a small chart of its main metric.
         contributions: Each scored organisation's contribution by MSP ID, the highest first.
         unscored: A sentence that says why there are no contributions; None if there are.
-        findings: Which organisations sent zero, copied or harmful updates.
+        findings: Whose contribution is low, or whose updates were useless.
     """
 
     summary: TrainingSummary

@@ -53,7 +53,7 @@ class PaymentPage(Page):
     msp_id: str
     """The organisation."""
     reason: tuple[str, ...]
-    """What it was paid and why, in at most three sentences."""
+    """What it was paid and why."""
     rows: tuple[PaymentRow, ...]
     """The settled rounds, the newest first."""
     older: int | None
@@ -94,7 +94,7 @@ def payment_page(snapshot: Snapshot, caller: Caller, name: str, msp_id: str, bef
 def _payment_explanation(
     task: Task, share: Share, models: int, scored: Contributions, findings: Findings
 ) -> Iterator[str]:
-    """Yield up to three sentences that say what an organisation was paid in a task, and why."""
+    """Yield sentences that say what an organisation was paid in a task, and why."""
     who = called(share.msp_id)
     if not task.budget:
         yield who + " was paid nothing, because this task has no reward budget."
@@ -123,11 +123,11 @@ def _contribution_sentence(task: Task, msp_id: str, scored: Contributions, findi
     value = scored.totals[msp_id].contribution
     if value is None:
         return scored.unscored or "None of its updates has been scored."
+    if msp_id in findings.reasons:
+        is_partial = findings.newest is not None and msp_id in findings.idle
+        return findings.reasons[msp_id] + f" Only the last {findings.newest} rounds were examined." * is_partial
     possessive = "Its" if task.masking is None else "Its group's"
     contribution = f"contribution is {value:.2f}, where 1 is average"
-    if msp_id in findings.idle:
-        when = "" if findings.newest is None else f" among the last {findings.newest}"
-        return f"{possessive} updates were {findings.idle[msp_id]}{when}, and its {contribution}."
     if findings.indistinct:
         return f"{possessive} {contribution}, but the scorers could not tell the members apart."
     return f"{possessive} {contribution}, by the scores that the other organisations gave its updates."

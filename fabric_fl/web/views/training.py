@@ -54,7 +54,7 @@ class Earnings:
         paid: The sum of all payments, in tokens.
         unscored: A sentence that says why there are no contributions; None if there are.
         plot: The contributions over the rounds; None unless two rounds were scored.
-        findings: Whose updates were idle or harmful.
+        findings: Whose contribution is low, or whose updates were useless.
         left_out: Sentences that name the organisations whose updates were missing or excluded.
     """
 

@@ -1,16 +1,20 @@
-"""Zero, copied and harmful updates, and scorers that cannot tell the members apart, from scores made by hand."""
+"""Low contributions, useless updates, and scorers that cannot tell the members apart, from scores made by hand."""
 
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 from specifications import specification
 
 from fabric_fl.ledger.display_names import named
 from fabric_fl.reporting.score_findings import INDISTINCT, UNCOMPARED, IdleRounds, ScoreFindings, score_findings
-from fl_chaincode.records import Opening, Settlement
-from fl_chaincode.training import spec_parser
+from fl_chaincode.incentives.settlement import Evidence, compute_settlement
+from fl_chaincode.incentives.standing_rule import CumulativeScores
+from fl_chaincode.records import Model, Opening
+from fl_chaincode.training import selection, spec_parser
+from fl_chaincode.training.elections import Electorate
 
 A, B, C, D = EVERYBODY = ("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP")
 # What the four scorers give an update: how much it helped, and how much of that was new.
@@ -25,13 +29,23 @@ def findings(*rounds, rule="merit", scorers=EVERYBODY):
     """Each round is a dict of the scores that each update got."""
     fields = {"scoring": {"rule": rule}, "trainers": EVERYBODY, "validators": EVERYBODY, "q": 3}
     task = spec_parser.specification("task", json.dumps(specification() | fields))
-    settlements, openings = [], []
+    settlements, openings, totals = [], [], CumulativeScores("task")
+    first = selection.waiting_round(task, Electorate(EVERYBODY, 3, 0))
     for number, updates in enumerate(rounds, 1):
-        settlements.append(Settlement("task", number, number, 0, dict.fromkeys(updates, 0), {}, scorers, {}))
+        opened = {}
         for place, scorer in enumerate(EVERYBODY):
             helped, new = ({unit: given[place][kind] for unit, given in updates.items()} for kind in (0, 1))
-            openings.append(Opening("task", number, scorer, "", helped, {}, new))
+            opened[scorer] = Opening("task", number, scorer, "", helped, {}, new)
+        model = Model("task", number, number, 1, None, "", None, tuple(updates), {}, None, None, EVERYBODY)
+        evidence = Evidence(model, {scorer: opened[scorer] for scorer in scorers}, (), all_attested=True)
+        settlements.append(compute_settlement(task, replace(first, number=number), evidence, totals))
+        openings += opened.values()
     return score_findings(task, settlements, openings)
+
+
+def about_east(result):
+    (note,) = result.notes
+    return named(note, {D: "East"}, ids=False)
 
 
 def beside_useful(scores):
@@ -39,13 +53,53 @@ def beside_useful(scores):
 
 
 def test_findings_count_the_rounds_of_each_kind_and_name_the_member():
-    result = findings(*map(beside_useful, (USEFUL, ZERO, COPY, HARMFUL, HARMFUL, ZERO)))
+    result = findings(*map(beside_useful, (ZERO, COPY, HARMFUL, HARMFUL, ZERO)))
 
-    assert result.idle == {D: IdleRounds(scored=6, zero=2, copies=1, harmful=2)}
-    (note,) = result.notes
-    assert named(note, {D: "East"}, ids=False).startswith(
-        "The updates of East were zero in 2, copies in 1 and harmful in 2 of 6 scored rounds."
+    assert result.idle == {D: IdleRounds(scored=5, zero=2, copies=1, harmful=2)}
+    assert about_east(result).startswith(
+        "The updates of East were zero in 2, copies in 1 and harmful in 2 of 5 scored rounds. Its contribution is "
+        "0.00, because the updates raised the others' loss in total."
     )
+
+
+def unanimous(helped, new):
+    return ((helped, new),) * 4
+
+
+def test_a_member_that_helped_little_is_named_without_being_called_harmful():
+    # Its total is 3,000 of a typical 18,000, and the scorers agree. So it gets 4 * (1/6) / (3 + 1/6).
+    rounds = [dict.fromkeys((A, B, C), unanimous(9000, 9000)) | {D: unanimous(own, own)} for own in (4000, -1000)]
+
+    result = findings(*rounds)
+
+    assert result.idle == {}
+    assert about_east(result) == (
+        "The contribution of East is 0.21, because the updates helped far less than a typical member's."
+    )
+
+
+def test_a_member_that_helped_with_little_new_work_is_named_for_that():
+    # Twice its ratio for new work is 0.2, so it gets 4 * 0.2 / 3.2.
+    result = findings(dict.fromkeys((A, B, C), unanimous(9000, 4000)) | {D: unanimous(9000, 400)})
+
+    assert (
+        about_east(result)
+        == "The contribution of East is 0.25, because little in the updates was both new and helpful."
+    )
+
+
+def test_a_member_that_recovered_late_is_named_for_its_earlier_rounds():
+    # It has 0 after three rounds, and then 18,000 of 36,000: 4 * 0.5 / 3.5, of which a quarter is the mean.
+    scores = (-100, -100, 200, 18_000)
+    result = findings(*(dict.fromkeys((A, B, C), unanimous(9000, 9000)) | {D: unanimous(own, own)} for own in scores))
+
+    assert about_east(result) == "The contribution of East is 0.57, but it was lower before: 0.14 on average."
+
+
+def test_every_negative_score_of_a_harmful_member_is_counted():
+    slightly = ((-10, -10), (-20, -20), (-900, -900), (0, 0))
+
+    assert findings(*map(beside_useful, (HARMFUL, slightly, slightly))).idle == {D: IdleRounds(3, harmful=3)}
 
 
 @pytest.mark.parametrize("scores", [USEFUL, ZERO, COPY, HARMFUL])
@@ -56,14 +110,22 @@ def test_no_member_is_blamed_for_what_all_updates_have_in_common(scores):
 def test_harm_is_found_though_its_sender_disputes_all_other_updates():
     disputed_by_d = (*USEFUL[:3], (-30_000, -30_000))  # D's held-out records have wrong labels, too.
 
-    assert findings({A: disputed_by_d, B: disputed_by_d, C: disputed_by_d, D: HARMFUL}).idle == {
-        D: IdleRounds(scored=1, harmful=1)
-    }
+    result = findings({A: disputed_by_d, B: disputed_by_d, C: disputed_by_d, D: HARMFUL})
+
+    assert result.idle == {D: IdleRounds(scored=1, harmful=1)}
 
 
-def test_rare_harm_counts_as_chance():
-    assert findings(*map(beside_useful, (*[USEFUL] * 9, HARMFUL))) == ScoreFindings()
-    assert findings(*map(beside_useful, (*[USEFUL] * 8, HARMFUL))).idle == {D: IdleRounds(9, harmful=1)}
+def test_harm_that_doubt_keeps_from_lowering_the_payment_is_reported_as_that():
+    disputed = (*USEFUL[:3], (-30_000, -30_000))
+    harmful_with_disputed_novelty = ((-9000, -9000), (-9100, -40_000), (-9200, -90_000), (0, 0))
+
+    result = findings({A: disputed, B: disputed, C: disputed, D: harmful_with_disputed_novelty})
+
+    assert ", and not lower because the scorers disagree." in result.reasons[D]
+
+
+def test_a_member_with_a_positive_total_is_not_called_harmful():
+    assert findings(*map(beside_useful, (*[USEFUL] * 6, HARMFUL, HARMFUL))) == ScoreFindings()
 
 
 @pytest.mark.parametrize("lie", [(0, 0), (9000, 0), (-(10**9), -(10**9))])
@@ -89,5 +151,10 @@ def test_single_updates_cannot_be_compared():
     assert findings({A: USEFUL}, {D: HARMFUL}).indistinct == UNCOMPARED
 
 
-def test_other_rules_have_no_findings():
-    assert findings(beside_useful(ZERO), rule="standing") == ScoreFindings()
+@pytest.mark.parametrize("rule", ["standing", "leave-one-out"])
+def test_other_rules_report_only_low_contributions(rule):
+    result = findings(dict.fromkeys((A, B, C), unanimous(9000, 9000)) | {D: ZERO}, rule=rule)
+
+    assert (
+        about_east(result) == "The contribution of East is 0.00, because the updates scored far less than the others'."
+    )

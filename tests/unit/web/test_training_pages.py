@@ -162,7 +162,7 @@ def test_a_payment_begins_with_its_reason_and_folds_the_calculation_away(pages):
 
     assert (
         "Lakeview Medical Centre was paid 90 tokens: 90 for checking and 0 for training. "
-        f"Its updates were {HARMFUL}, and its contribution is 0.00, where 1 is average. Round by round"
+        f"The updates of Lakeview Medical Centre were {HARMFUL}. Its contribution is 0.00, because the updates raised"
     ) in text
     assert '<details class="part"><summary>The calculation' in pages.get(f"/tasks/first/pay/{ORG3}").text
     assert "was paid nothing, because this task has no reward budget." in read(pages, f"/tasks/second/pay/{ORG1}")

@@ -31,14 +31,28 @@ def fit(model, job):
     return model.fit(*job.data, batch_size=32, verbose=0)
 
 
+def evaluate(model, data):
+    return model.test_on_batch(*data, return_dict=True)
+
+
 class OwnKerasChecks:
     def test_keras_passes_the_check_for_libraries(self, keras):
-        def evaluate(model, data):
-            return model.test_on_batch(*data, return_dict=True)
-
         result = check_library(Keras, lambda: pretrained(keras), DATA, fit=fit, evaluate=evaluate)
 
         assert (result.number, type(result.model)) == (2, keras.Sequential)
+
+    def test_a_loop_trains_the_scripts_own_model_as_fit_does(self, keras):
+        model = keras.Sequential([keras.Input((4,)), keras.layers.Dense(1, kernel_initializer="zeros", use_bias=False)])
+        model.compile(keras.optimizers.SGD(0.01), "mse")
+        with fl.local_network(["North"]) as network:
+            (me := network["North"]).create_task("loop", fl.weights_of(model), rounds=2)
+            for job in me.rounds("loop", model, DATA, holdout=DATA, evaluate=evaluate):
+                fit(model, job)
+
+        expected = np.zeros((4, 1))
+        for _ in range(2):
+            expected -= 0.01 * 2 * X.T @ (X @ expected - DATA[1]) / len(X)
+        assert model.get_weights()[0] == pytest.approx(expected, abs=1e-5)
 
     def test_trained_weights_and_statistics_are_sent_and_frozen_ones_compared(self, keras, tmp_path):
         task = OwnTask(tmp_path, pretrained(keras))

@@ -24,7 +24,7 @@ from fabric_fl.learning import DataError, ModelError, TrainResult, make_update
 from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 from fabric_fl.learning.personalisation import inherit_own_layers, tasks_with_own_layers
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.learning.trainer import abilities
+from fabric_fl.learning.trainer import SkippedRound, abilities
 from fabric_fl.learning.trainer_checks import (
     check_trainer_outputs,
     evaluate_and_validate,
@@ -422,7 +422,9 @@ class TrainerRole:
             j, None if self._scaffold is None else self._scaffold.correction(j, model)
         )
         result = train_and_validate(context.trainer, training, model, context.seeds.training(j, number))
-        if not kind_of(training.kind).adapter:  # A kind with an adapter, such as an analysis, may send only zeros.
+        if isinstance(result, SkippedRound):
+            context.notify(f"Your organisation has no examples for model {j} of {training.id}, and sends no change.")
+        elif not kind_of(training.kind).adapter:  # A kind with an adapter, such as an analysis, may send only zeros.
             require_change(context.trainer, training, result)
         organisation = getattr(context.trainer, "own_code_of", None)
         if organisation and CLIPPED_UPDATE not in waived(context.options.accept):

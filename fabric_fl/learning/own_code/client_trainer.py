@@ -17,7 +17,7 @@ from fabric_fl.learning.errors import ModelError, OptionError, TrainerError
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.own_code.accounting import unlike_error, watch_array
-from fabric_fl.learning.own_code.base import OwnCodeTrainer
+from fabric_fl.learning.own_code.base import NoExamplesError, OwnCodeTrainer
 from fabric_fl.learning.own_code.local_metrics import numbers_in
 from fabric_fl.learning.own_code.models import values_of
 from fabric_fl.learning.own_code.roles import Part, Role
@@ -97,6 +97,8 @@ class ClientTrainer(OwnCodeTrainer):
         is_compared = len(self.task.trainers) > 1 and not self.site.metrics.has_update()
         with self._account.around_fit(lambda: parts, watch_array, _raise_unlike if is_compared else None):
             trained, count, metrics = self._call_client_method("fit", parameters, task, "parameters")
+            if count == 0:
+                raise NoExamplesError
             if not isinstance(trained, list | tuple) or len(trained) != expected:
                 what = f"{len(trained)} arrays" if isinstance(trained, list | tuple) else f"a {type(trained).__name__}"
                 raise TrainerError(f"`fit` of {self.site.name} has returned {what}, and was given a list of {expected}")

@@ -23,6 +23,13 @@ def _without_privacy(*_: Any, **__: Any) -> NoReturn:
     )
 
 
+def _without_skipping() -> NoReturn:
+    raise TrainerError(
+        "`fit` calls `job.skip`, which needs a task from `weights_of` without `privacy`",
+        remedy="For this task, train in every round. Nothing was sent.",
+    )
+
+
 @dataclass(frozen=True)
 class Job:
     """The `job` argument of a user's `fit(model, job)`: the settings and data for one round of local training.
@@ -43,6 +50,7 @@ class Job:
             with which a PyTorch loop is differentially private.
         examples: The number of training examples, in a task from `weights_of`; otherwise 0.
         config: The task's `config`, which its creator has chosen.
+        skip: Call it if there are no examples in this round. The organisation then sends an update of zeros.
     """
 
     epochs: int
@@ -60,6 +68,7 @@ class Job:
     private: Callable[[Any, Any, Any], tuple[Any, Iterable[Any]]] = field(default=_without_privacy, repr=False)
     examples: int = 0
     config: Mapping[str, Scalar] = field(default_factory=dict)
+    skip: Callable[[], None] = field(default=_without_skipping, repr=False)
 
     @classmethod
     def of(cls, task: TrainingTask, seed: int, device: Any = None, **own: Any) -> Self:

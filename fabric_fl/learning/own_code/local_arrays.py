@@ -30,6 +30,8 @@ class LocalArrays:
         state: The store in the private folder; None to store nothing.
     """
 
+    is_read_only = False
+
     def __init__(self, state: LocalState | None) -> None:
         self._state = state
 
@@ -43,7 +45,7 @@ class LocalArrays:
 
     def save(self, number: int, parts: Sequence[Part], changed: Collection[int]) -> None:
         """Store, for the round of model `number`, the arrays that have changed, now or before a restart."""
-        if self._state is not None and (places := sorted({*changed, *self.stored()})):
+        if self._state is not None and not self.is_read_only and (places := sorted({*changed, *self.stored()})):
             self._state.save(number, Tensors.in_order((f"{place}", _packed(parts[place])) for place in places))
 
 

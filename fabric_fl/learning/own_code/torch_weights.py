@@ -50,6 +50,12 @@ class TorchWeights(Weights):
         """The PyTorch device of the module's first weight that is sent in updates."""
         return self.sent[0].value.device
 
+    @property
+    def undistributed(self) -> Any:
+        """The module inside a `DistributedDataParallel`, whose own `forward` would wait for the other ranks."""
+        wrapper = torch.nn.parallel.DistributedDataParallel
+        return self._net if any(isinstance(layer, wrapper) for layer in self.model.modules()) else self.model
+
     def assign(self, arrays: Mapping[int, Array]) -> None:
         """Copy new values into the PyTorch module's tensors, and put it into evaluation mode."""
         self._refresh_tensor_references()

@@ -48,6 +48,11 @@ class Weights(ABC):
         """The arrays that updates contain, in the task's order once `arrange` was called."""
         return [self.parts[place] for place in self._sent_places]
 
+    @property
+    def undistributed(self) -> Any:
+        """The model in a form that one process can call while the others wait, as for `evaluate`."""
+        return self.model
+
     @abstractmethod
     def assign(self, arrays: Mapping[int, Array]) -> None:
         """Give new values to the arrays at these positions, and prepare the model for evaluation."""
@@ -80,7 +85,7 @@ class Weights(ABC):
 
     def copy(self) -> Any:
         """Return an independent copy of the model. It raises whatever the library raises."""
-        return deepcopy(self.model)
+        return deepcopy(self.undistributed)
 
     def choose_roles(self, chosen: Mapping[str, Sequence[str]]) -> None:
         """Apply the patterns that the task's creator has given to `weights_of`, by the names of its arguments."""
@@ -121,7 +126,8 @@ class Weights(ABC):
             raise ModelError(
                 f"your model has {difference}",
                 code="FL-MODEL-SHAPE",
-                remedy="Build the model as the task's creator does, and freeze the same layers.",
+                remedy="Build the model as the task's creator does, and freeze the same layers. For a layer that "
+                'differs between organisations, the creator passes `weights_of(model, local=["head.*"])`.',
             )
         if self.frozen_digest() != architecture.frozen:
             unlike = unlike_the_creators(self.parts, architecture.checksums, [Role.FROZEN])

@@ -8,8 +8,12 @@ from __future__ import annotations
 import json
 import logging
 import os
+import sys
+import zlib
+from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import fields, replace
 from datetime import timedelta
 from typing import Any
@@ -17,6 +21,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, decode_model, encode
+from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -79,6 +84,15 @@ class RankGroup:
                 parameter.grad = torch.zeros_like(parameter)
             torch.distributed.all_reduce(parameter.grad)
 
+    def is_same_everywhere(self, arrays: Iterable[Array]) -> bool:
+        """Wait until all ranks have called this, and return whether their arrays have the same checksum."""
+        checksum = 0
+        for array in arrays:
+            checksum = zlib.crc32(np.ravel(array).data, checksum)
+        extremes = torch.tensor([checksum, -checksum])
+        torch.distributed.all_reduce(extremes, torch.distributed.ReduceOp.MAX, self._group)
+        return bool(extremes[0] == -extremes[1])
+
     def _broadcast(self, content: bytes = b"") -> bytes:
         """Return the bytes that rank 0 gives, on every rank."""
         length = torch.tensor([len(content)])
@@ -90,12 +104,52 @@ class RankGroup:
         return bytes(data.numpy())
 
 
+class RankedTrainer(ABC):
+    """A base class of trainers that train in all processes of `torchrun`. Their `train` calls `_ranks.ask` first."""
+
+    _ranks: RankGroup | None = None
+
+    @contextmanager
+    def together(self, name: str) -> Iterator[bool]:
+        """Train data-parallel across all `torchrun` processes in the `with` block; yield whether this one is rank 0.
+
+        Only rank 0 submits transactions to the ledger. In the other processes, entering the block trains each round
+        that rank 0 broadcasts, until rank 0 leaves the block. A process that trains by itself gets True.
+        """
+        ranks = rank_group_for(name) if self._ranks is None else None  # A job enters this again for auxiliary tasks.
+        if ranks is None:
+            yield True
+            return
+        self._ranks = ranks
+        try:
+            self._prepare_rank(ranks)
+            if ranks.rank:
+                ranks.follow(self._train_in_rank)
+            yield not ranks.rank
+            if not ranks.rank:
+                ranks.release()  # not after an error: the others may be waiting in a step, and torchrun ends them
+        finally:
+            self._ranks = None
+
+    def _prepare_rank(self, ranks: RankGroup) -> None:  # noqa: B027 - It is optional.
+        """Prepare this process for training with the others, after all have met."""
+
+    @abstractmethod
+    def _train_in_rank(self, task: TrainingTask, model: ModelBlob, seed: int) -> object:
+        """Do this process's part of a round's training."""
+
+    def _seed_of_rank(self, seed: int) -> int:
+        """Return the seed for this process's generators, so that each rank draws other numbers, as for dropout."""
+        return seed + (0 if self._ranks is None else self._ranks.rank)
+
+
 def rank_group_for(name: str) -> RankGroup | None:
     """Return a `RankGroup` of all `torchrun` processes if all call this with `name` within a minute; otherwise None.
 
     The processes form no group if each belongs to a different organisation, or if the user's program coordinates them.
+    Nor do they if the program does not use PyTorch, because other launchers set the same environment variables.
     """
-    return RankGroup() if world_size() > 1 and _have_all_ranks_arrived(name) else None
+    return RankGroup() if world_size() > 1 and "torch" in sys.modules and _have_all_ranks_arrived(name) else None
 
 
 def _have_all_ranks_arrived(name: str) -> bool:

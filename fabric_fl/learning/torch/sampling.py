@@ -72,6 +72,12 @@ def sampled_examples(loader: Any, ranks: int = 1) -> Sampled:
     return Sampled(_subset(dataset, drawn), has_repeats=len(drawn) < len(indices))
 
 
+def undivided(data: Any, ranks: int) -> Any:
+    """Return the examples of all ranks if `data` is a loader with a `DistributedSampler`; otherwise `data` itself."""
+    sampler = getattr(getattr(data, "batch_sampler", None), "sampler", getattr(data, "sampler", None))
+    return sampled_examples(data, ranks).dataset if isinstance(sampler, torch.utils.data.DistributedSampler) else data
+
+
 def is_plain(loader: Any) -> bool:
     """Return whether a `DataLoader` reads each example of its data set once, in order or shuffled."""
     data = torch.utils.data

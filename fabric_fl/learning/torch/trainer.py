@@ -30,7 +30,7 @@ from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, ConstantSeedCheck, seede
 from fabric_fl.learning.torch import KIND
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
 from fabric_fl.learning.torch.data import TorchData, features_and_labels, to_device
-from fabric_fl.learning.torch.distributed import RankGroup, rank_group_for
+from fabric_fl.learning.torch.distributed import RankedTrainer
 from fabric_fl.learning.torch.dp_sgd import require_without_statistics, train_module_dp_sgd
 from fabric_fl.learning.torch.frozen import watch_tensor
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
@@ -53,7 +53,7 @@ OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
 """PyTorch's classes by their names in tasks, with TensorFlow Federated's defaults for what no task can set."""
 
 
-class TorchTrainer(BaseTrainer):
+class TorchTrainer(BaseTrainer, RankedTrainer):
     """Train and evaluate a PyTorch module on one organisation's data.
 
     Args:
@@ -108,7 +108,6 @@ class TorchTrainer(BaseTrainer):
                 "autocast must be bfloat16 or None, and accumulate at least 1",
                 remedy="For float16, which needs a GradScaler, train with your own `fit`.",
             )
-        self._ranks: RankGroup | None = None
         self._workers = workers
         super().__init__(data, holdout, reading, class_weight or None)
         self._given, self._is_share = data, isinstance(holdout, Real)
@@ -180,33 +179,12 @@ class TorchTrainer(BaseTrainer):
         """
         if self._ranks is not None and task.privacy is None:  # Noise is drawn in one process.
             self._ranks.ask(task, model, seed)
-        arrays = self._train(task, model, seed).weights()
+        arrays = self._train_in_rank(task, model, seed).weights()
         if not all(np.isfinite(array).all() for array in arrays):
             raise _not_finite_error(self._data, "training diverged: the weights are not finite any more")
         delta = [initial - array for initial, array in zip(model.tensors.arrays(), arrays, strict=True)]
         self._idle_fit.require_work("`fit`", task.round, has_changed=any(array.any() for array in delta))
         return TrainResult(Tensors(dict(zip(model.tensors.names, delta, strict=True))), len(self._data))
-
-    @contextmanager
-    def together(self, name: str) -> Iterator[bool]:
-        """Train data-parallel across all `torchrun` processes in the `with` block; yield whether this one is rank 0.
-
-        Only rank 0 submits transactions to the ledger. In the other processes, entering the block trains each round
-        that rank 0 broadcasts, until rank 0 leaves the block. A process that trains by itself gets True.
-        """
-        ranks = rank_group_for(name) if self._ranks is None else None  # A job enters this again for auxiliary tasks.
-        if ranks is None:
-            yield True
-            return
-        self._ranks = ranks
-        try:
-            if ranks.rank:
-                ranks.follow(self._train)
-            yield not ranks.rank
-            if not ranks.rank:
-                ranks.release()  # not after an error: the others may be waiting in a step, and torchrun ends them
-        finally:
-            self._ranks = None
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Return the held-out loss, a classifier's accuracy and the task's metrics; only the loss if it is custom."""
@@ -281,12 +259,12 @@ class TorchTrainer(BaseTrainer):
         self._key, self._module = (task.architecture, model.layout), module
         return module
 
-    def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TaskModule:
+    def _train_in_rank(self, task: TrainingTask, model: ModelBlob, seed: int) -> TaskModule:
         """Train the task's module from these weights, and return it."""
         self._read(task)
         module = self._prepared(task, model)
         module.load(model)
-        with self._seeded(seed + (0 if self._ranks is None else self._ranks.rank)), _reporting_out_of_memory():
+        with self._seeded(self._seed_of_rank(seed)), _reporting_out_of_memory():
             if task.privacy is not None:
                 train_module_dp_sgd(task, module, self._data, self._device)
             elif self._fit is None:

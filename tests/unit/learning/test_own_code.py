@@ -147,6 +147,13 @@ def test_a_model_without_usable_weights_is_rejected(model):
         fl.weights_of(model)
 
 
+def test_an_unknown_kind_of_model_is_named_with_the_ways_to_train_it():
+    with pytest.raises(ModelError, match="the model is no array of real numbers, but a Random") as raised:
+        fl.weights_of(random.Random())
+
+    assert "the kind `trees`" in raised.value.remedy
+
+
 def test_tasks_that_own_code_cannot_honour_are_rejected(tmp_path):
     with pytest.raises(TaskFileError, match=r"`job\.private`, which needs a `torch\.nn\.Module`"):
         OwnTask(tmp_path, LINE, privacy={"epsilon": 3})
@@ -307,7 +314,7 @@ def test_a_client_that_evaluates_no_examples_gives_no_scores(line):
         line.trainer(client=Client(held_out=0)).evaluate(line.training, line.initial)
 
 
-@pytest.mark.parametrize("returned", [None, (LINE, 3), (LINE * 2, 3, {}), ([np.ones(3)], 3, {}), ([np.ones(2)], 0, {})])
+@pytest.mark.parametrize("returned", [None, (LINE, 3), (LINE * 2, 3, {}), ([np.ones(3)], 3, {}), ([X[1]], -1, {})])
 def test_a_client_that_returns_something_else_is_rejected(line, returned):
     client = Client()
     client.fit = lambda parameters, config: returned

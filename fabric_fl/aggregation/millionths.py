@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from fl_chaincode.training import metric_digits
 
@@ -13,10 +13,21 @@ CAP = metric_digits.CAP
 NUM_EXAMPLES = "num_examples"
 """Key for the number of examples that a validator evaluated. It is stored with the metrics, also in millionths."""
 
+UNRELATED = "unrelated."
+"""Prefix of the keys that report updates as unrelated to their senders' earlier ones; see `unrelated_key`."""
+
 ERROR_METRICS = ("loss", "mae", "rmse")
 """Metrics that measure a model's error. All other metrics are proportions between 0 and 1."""
 
 _LONGEST_NAME = 63
+
+
+def unrelated_key(trainers: Sequence[str], msp_id: str) -> str:
+    """Return the key among a validator's metrics that reports this trainer's update as unrelated to its earlier ones.
+
+    Every released contract accepts further metrics. An MSP ID can be too long for a name, so its place is used.
+    """
+    return f"{UNRELATED}{trainers.index(msp_id)}"
 
 
 def millionths(value: float) -> int:
@@ -51,6 +62,7 @@ def decode_metrics(metrics: Mapping[str, int]) -> dict[str, float]:
     return {
         name: (metric_digits.value_of(metrics, name) or 0) / metric_digits.ONE
         for name in sorted(metrics)
+        if not name.startswith(UNRELATED)
         if not name.endswith(metric_digits.SUFFIX) or name.removesuffix(metric_digits.SUFFIX) not in metrics
     }
 

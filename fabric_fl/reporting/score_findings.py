@@ -8,13 +8,14 @@ much of that earlier updates do not explain (its novelty). Under other rules, on
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from statistics import fmean, median_high
 from typing import TYPE_CHECKING
 
 from fabric_fl._text import count_of
+from fabric_fl.aggregation.millionths import unrelated_key
 from fabric_fl.ledger.display_names import all_of, listed
 from fabric_fl.reporting.contributions import contributions, relative
 from fabric_fl.reporting.masking_notice import scored_groups
@@ -42,6 +43,9 @@ _DOUBTFUL = 3
 An update that does not help at all is then still rated 0.75 of the typical one.
 """
 
+_STRIKES = 3
+"""An unrelated update adds a strike, and any other removes one. A member is named once it has had `_STRIKES`."""
+
 _NEAR_AVERAGE = 0.2
 _LOW = 0.4
 """A member is named if its contribution is below this, now or on average over its rounds."""
@@ -58,20 +62,23 @@ class IdleRounds:
         scored: Rounds in which at least two other validators scored the update.
         zero: Rounds in which the update had no effect on the loss.
         copies: Rounds in which the update only repeated earlier ones that all members could read, while the round's
-            typical update did not. A copy is not recognised if noise was added to it, or if it lowered the loss of
-            fewer than two validators.
+            typical update did not. It must have lowered the loss of two validators or more.
         harmful: Rounds in which the update's score was negative. It is 0 unless the total of all rounds is negative
             too, and either the contribution is low or the harm was too clear to be chance.
+        unrelated: Further rounds in which the update did not continue its sender's earlier ones, as noise and copies
+            with added noise do not. It is 0 unless at least three such rounds came close together.
     """
 
     scored: int
     zero: int = 0
     copies: int = 0
     harmful: int = 0
+    unrelated: int = 0
 
     def __str__(self) -> str:
         """Return a phrase such as "zero in 3 and copies in 2 of 20 scored rounds"."""
         counts = {"zero": self.zero, "copies": self.copies, "harmful": self.harmful}
+        counts["unrelated to its earlier ones"] = self.unrelated
         kinds = listed([f"{kind} in {count}" for kind, count in counts.items() if count])
         return f"{kinds} of {count_of(self.scored, 'scored round')}"
 
@@ -106,14 +113,17 @@ class _Work:
         contribution: Its contribution after the last round.
         mean: The mean of the contributions by which its rounds were paid.
         merit: Its accounts; None under other rules than `merit`.
-        rounds: How many of its rounds have each label of `_labels`.
+        labels: What `_labels` says about each of its scored updates, in order.
     """
 
     members: Sequence[str]
     contribution: float
     mean: float
     merit: Merit | None
-    rounds: Counter[str]
+    labels: Sequence[set[str]]
+
+    def count(self, label: str) -> int:
+        return sum(label in each for each in self.labels)
 
     @property
     def is_low(self) -> bool:
@@ -121,14 +131,24 @@ class _Work:
 
     @property
     def is_harmful(self) -> bool:
-        is_clear = _BY_CHANCE * self.rounds["clearly harmful"] > self.rounds["scored"]
+        is_clear = _BY_CHANCE * self.count("clearly harmful") > len(self.labels)
         is_negative = self.merit is not None and self.merit.helped.own < 0
         return is_negative and self.contribution < (1 if is_clear else _LOW)
 
     @property
+    def has_stopped(self) -> bool:
+        strikes = 0
+        for each in self.labels:
+            strikes = strikes + 1 if "unrelated" in each else max(0, strikes - 1)
+            if strikes >= _STRIKES:
+                return True
+        return False
+
+    @property
     def idle(self) -> IdleRounds | None:
-        harmful = self.rounds["negative"] if self.is_harmful else 0
-        rounds = IdleRounds(self.rounds["scored"], self.rounds["zero"], self.rounds["copy"], harmful)
+        harmful = self.count("negative") if self.is_harmful else 0
+        unrelated = self.count("unrelated") if self.has_stopped else 0
+        rounds = IdleRounds(len(self.labels), self.count("zero"), self.count("copy"), harmful, unrelated)
         return None if rounds == IdleRounds(rounds.scored) else rounds
 
 
@@ -152,16 +172,16 @@ def score_findings(
     """
     groups = {group[0]: group for group in scored_groups(task)}
     merits = {unit: Merit.empty(task.id, unit) for unit in groups if task.scoring.by_merit}
-    rounds: dict[str, Counter[str]] = {unit: Counter() for unit in groups}
+    labels: dict[str, list[set[str]]] = {unit: [] for unit in groups}
     for units, opened in _rounds(task, groups, settlements, openings) if merits else ():
         assessment = merit_rule.assess(units, opened, {unit: merits[unit] for unit in units})
         merits |= assessment.merits
-        for unit, label in _labels(units, opened, assessment.helped):
-            rounds[unit][label] += 1
+        for unit, found in _labels(task, units, opened, assessment.helped):
+            labels[unit].append(found)
     merits |= {account.participant: account for account in accounts}
     totals, means = contributions(task, settlements).totals, _mean_contributions(settlements)
     scored = [
-        _Work(members, contribution, means.get(unit, contribution), merits.get(unit), rounds[unit])
+        _Work(members, contribution, means.get(unit, contribution), merits.get(unit), labels[unit])
         for unit, members in groups.items()
         if (contribution := totals[unit].contribution) is not None
     ]
@@ -202,12 +222,12 @@ def _rounds(
 
 
 def _labels(
-    units: Units, openings: Mapping[str, Opening], helped: Mapping[str, merit_rule.Tally]
-) -> Iterator[tuple[str, str]]:
-    """Yield pairs of a sender (a trainer or a group) and each label that applies to its update in a round.
+    task: Task, units: Units, openings: Mapping[str, Opening], helped: Mapping[str, merit_rule.Tally]
+) -> Iterator[tuple[str, set[str]]]:
+    """Yield the sender (a trainer or a group) of each scored update of a round, with the labels that apply to it.
 
-    The labels are `scored`, `zero` (it had no effect), `copy` (it only repeated earlier updates), `negative` (its score
-    is) and `clearly harmful`.
+    An update has at most one of `zero` (it had no effect), `copy` (it only repeated earlier updates) and `unrelated`
+    (most other validators report that). It can also be `negative`, if its score is, and `clearly harmful`.
     """
     if not helped:
         return
@@ -223,15 +243,18 @@ def _labels(
     # The novelty score never exceeds the score for the loss, so the part that only reflects harm is subtracted.
     novelty = median_high(max(abs(new - min(0, score)) for score, new in scores) for scores in given.values())
     for unit, tally in helped.items():
-        yield unit, "scored"
+        found, key = set(), unrelated_key(task.trainers, unit)
         if effect >= _MEASURABLE and _is_majority([scores == (0, 0) for scores in given[unit]]):
-            yield unit, "zero"
+            found.add("zero")
         elif novelty >= _MEASURABLE and _is_copy(given[unit], max(1, novelty // _NEGLIGIBLE)):
-            yield unit, "copy"
+            found.add("copy")
+        elif _is_majority([key in each.metrics for scorer, each in openings.items() if scorer not in units[unit]]):
+            found.add("unrelated")
         if tally.score < 0:
-            yield unit, "negative"
+            found.add("negative")
         if _is_clearly_harmful(tally, [score for score, _ in given[unit]]):
-            yield unit, "clearly harmful"
+            found.add("clearly harmful")
+        yield unit, found
 
 
 def _is_clearly_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
@@ -274,6 +297,8 @@ def _sentences(work: _Work) -> str:
         return "The contribution of " + who + state
     subject, owner = ("The combined updates of ", "Their") if is_group else ("The updates of ", "Its")
     doubt = " Updates can also look harmful if a member's records differ from the others'." if idle.harmful else ""
+    if idle.unrelated:
+        doubt += " Noise and copies look unrelated, but so does training on new records in every round."
     return subject + who + f" were {idle}. {owner} contribution{state}{doubt}"
 
 

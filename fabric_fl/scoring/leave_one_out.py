@@ -23,11 +23,13 @@ class Scores:
         scores: By participant, how much its update reduced the held-out loss, in millionths; negative if it did harm.
         metrics: The new model's metrics, in millionths.
         new: With the scoring rule `merit`, the part of each score that earlier updates do not explain; else None.
+        unrelated: The participants whose updates do not continue their earlier ones.
     """
 
     scores: Mapping[str, int]
     metrics: Mapping[str, int]
     new: Mapping[str, int] | None = None
+    unrelated: tuple[str, ...] = ()
 
     def to_record(self) -> dict[str, Any]:
         """Return the scores and metrics as a JSON-ready dict, for the validator's commit-reveal on the ledger."""

@@ -60,6 +60,23 @@ class Updates:
         with _single_threaded_blas():
             return _sum_arrays_in_float64(q @ flat[start : start + q.shape[1]] for start, q in self._blocks)
 
+    def sketches(self, count: int) -> Float64:
+        """Return the first `count` updates with at most `BLOCK` columns, and nearly the same inner products.
+
+        The blocks are added up with a random sign for each column, which changes a cosine by about 0.01.
+
+        References:
+            Weinberger et al. 2009, Feature Hashing for Large Scale Multitask Learning.
+        """
+        random = np.random.default_rng(0)  # Sketches of different rounds are compared, so they need the same signs.
+        signs = random.choice(np.array([-1, 1], np.float32), 2 * BLOCK)
+        total, width = np.zeros((count, BLOCK), np.float32), 0
+        for _, q in self._blocks:
+            first, columns = random.integers(BLOCK), q.shape[1]
+            total[:, :columns] += q[:count] * signs[first : first + columns]
+            width = max(width, columns)
+        return total[:, :width].astype(np.float64)
+
     def combined(self, coefficients: Float64) -> Float32:
         """Return the linear combination of the updates with one coefficient each, as a flat float32 vector."""
         rows = np.flatnonzero(coefficients)

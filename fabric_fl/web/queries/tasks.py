@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from fabric_fl.aggregation.millionths import UNRELATED
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.database import MEDIAN
@@ -158,9 +159,10 @@ def task_report(
 def curves(reading: Snapshot, task: str) -> tuple[Curve, ...]:
     """Return a task's metric curves over rounds: the median, and those of up to 16 validators with the most values."""
     series = reading.rows(
-        "SELECT name, msp_id, count(*), max(round) FROM metric WHERE task = ? GROUP BY name, msp_id"
-        " ORDER BY name, msp_id != '', count(*) DESC, msp_id",
+        "SELECT name, msp_id, count(*), max(round) FROM metric WHERE task = ? AND name NOT GLOB ?"
+        " GROUP BY name, msp_id ORDER BY name, msp_id != '', count(*) DESC, msp_id",
         task,
+        f"{UNRELATED}*",
     )
     chosen: dict[str, list[tuple[str, int]]] = {}
     for name, msp_id, count, _ in series:

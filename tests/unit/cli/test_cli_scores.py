@@ -131,7 +131,7 @@ def test_the_table_names_a_member_that_sent_zeros(call, paid):
 
     assert "The updates of Org3MSP were zero in 2 of 3 scored rounds." in call("scores", "task-1").stdout
     answer = json.loads(call("scores", "task-1", "--format", "json").stdout)
-    assert answer["idle"]["Org3MSP"] == {"scored": 3, "zero": 2, "copies": 0, "harmful": 0}
+    assert answer["idle"]["Org3MSP"] == {"scored": 3, "zero": 2, "copies": 0, "harmful": 0, "unrelated": 0}
 
 
 def test_the_table_separates_training_from_checking_if_a_member_did_not_check(call, paid):

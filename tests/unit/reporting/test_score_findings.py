@@ -25,8 +25,8 @@ COPY = ((9000, 0), (9100, 1), (-50, -50), (8900, 0))
 HARMFUL = ((-9000, -9000), (-9100, -9500), (-9200, -9200), (-8900, -8900))
 
 
-def findings(*rounds, rule="merit", scorers=EVERYBODY):
-    """Each round is a dict of the scores that each update got."""
+def findings(*rounds, rule="merit", scorers=EVERYBODY, reports=None):
+    """Each round is a dict of the scores that each update got. `reports` has who calls D's unrelated, by round."""
     fields = {"scoring": {"rule": rule}, "trainers": EVERYBODY, "validators": EVERYBODY, "q": 3}
     task = spec_parser.specification("task", json.dumps(specification() | fields))
     settlements, openings, totals = [], [], CumulativeScores("task")
@@ -35,7 +35,8 @@ def findings(*rounds, rule="merit", scorers=EVERYBODY):
         opened = {}
         for place, scorer in enumerate(EVERYBODY):
             helped, new = ({unit: given[place][kind] for unit, given in updates.items()} for kind in (0, 1))
-            opened[scorer] = Opening("task", number, scorer, "", helped, {}, new)
+            metrics = {"unrelated.3": 10**6} if scorer in (reports or {}).get(number, ()) else {}
+            opened[scorer] = Opening("task", number, scorer, "", helped, metrics, new)
         model = Model("task", number, number, 1, None, "", None, tuple(updates), {}, None, None, EVERYBODY)
         evidence = Evidence(model, {scorer: opened[scorer] for scorer in scorers}, (), all_attested=True)
         settlements.append(compute_settlement(task, replace(first, number=number), evidence, totals))
@@ -131,6 +132,16 @@ def test_a_member_with_a_positive_total_is_not_called_harmful():
 @pytest.mark.parametrize("lie", [(0, 0), (9000, 0), (-(10**9), -(10**9))])
 def test_one_scorer_cannot_have_a_member_blamed(lie):
     assert findings(beside_useful((lie, *USEFUL[1:]))).idle == {}
+
+
+@pytest.mark.parametrize(
+    ("rounds", "by", "count"),
+    [((2, 3, 4), (A, B), 3), ((2, 3, 5, 6), (A, B), 4), ((2, 3, 6, 7), (A, B, C), 0), ((2, 3, 4), (A, D), 0)],
+)
+def test_unrelated_updates_are_reported_at_three_strikes_by_most_other_scorers(rounds, by, count):
+    result = findings(*[beside_useful(USEFUL)] * 7, reports=dict.fromkeys(rounds, by))
+
+    assert result.idle == ({D: IdleRounds(7, unrelated=count)} if count else {})
 
 
 def test_neither_a_friend_nor_the_sender_can_hide_zeros():

@@ -158,7 +158,7 @@ def test_the_comparison_pays_a_copier_little_and_reports_a_member_that_stops_wor
 def test_the_figures_of_pay_md_are_those_of_the_comparison():
     measured = tables.PAGE.read_text().partition("<!-- shapley -->")[2].partition("<!-- /shapley -->")[0]
     page = (tables.PAGE.parents[2] / "docs" / "pay.md").read_text()
-    section = page.partition("## What `merit` pays")[2].partition("## Limits")[0]
+    section = page.partition("## What `merit` pays")[2].partition("## What the scores report")[0]
 
     rows = re.findall(r"\| ([\d.]+) \| ([\d.]+) \|$", section, re.MULTILINE)
     assert len(rows) > 10

@@ -1,0 +1,114 @@
+"""Find the updates that do not continue their sender's earlier work, such as noise and copies with added noise.
+
+A member's records leave the same trace in each of its updates, and noise and copies lack that trace. The test needs no
+held-out records. An update is *unrelated* if both of these hold:
+
+1. It resembles the model's last change, or another member's last update, at least as much as its sender's last one.
+2. With the model's last change taken out, it still resembles that other member more, or it resembles its sender's last
+   update less than half as much as is typical.
+
+Resemblance is the cosine. Another member counts only if the sender follows it more than it follows the sender, so that
+a member is not blamed for being copied. `bench/pay/idling.py` measures what the test finds, and its false alarms.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from statistics import median_high
+from typing import TYPE_CHECKING
+
+import numpy as np
+import numpy.typing as npt
+
+from fl_chaincode.specification import SCAFFOLD
+
+if TYPE_CHECKING:
+    from fabric_fl.scoring.updates import Float64
+    from fl_chaincode.records import Task
+
+_MIN_MEMBERS, _MIN_WEIGHTS = 3, 8
+"""The smallest tasks that were measured. With few weights, updates resemble each other by chance."""
+
+_MIN_COSINE = 0.2
+"""If the typical update resembles its sender's last one less than this, honest updates cannot be recognised either."""
+
+_ROUNDING = 1e-3
+"""What remains of an update without the model's last change is a rounding error, if it is this much shorter."""
+
+
+def is_tested(task: Task) -> bool:
+    """Return whether a task's updates can be tested.
+
+    Masks hide single updates. Noise and server momentum gave false alarms in a tenth of the simulated tasks or more,
+    and SCAFFOLD removes on purpose what is particular to a member's records.
+    """
+    has_no_trace = task.privacy is not None or task.server.step == "fedavgm" or task.training.algorithm == SCAFFOLD
+    return task.scoring.by_merit and task.masking is None and not has_no_trace
+
+
+class Continuity:
+    """Remember each member's latest update from round to round, and test its next one.
+
+    Vectors may be sketches (`Updates.sketches`). They are kept only in memory, so nobody is tested in the first round
+    after a restart, or after a round that this validator did not score.
+    """
+
+    def __init__(self) -> None:
+        self._latest: dict[str, Float64] = {}
+        self._change: Float64 | None = None
+        self._round: tuple[str, str, Mapping[str, Float64], Float64] | None = None
+
+    def unrelated(self, base: str, result: str, updates: Mapping[str, Float64], change: Float64) -> tuple[str, ...]:
+        """Return the members whose updates in a round are unrelated to their latest earlier ones.
+
+        Args:
+            base: The digest of the model from which the round started.
+            result: The digest of the round's model. The round counts as committed once the next one starts from it.
+            updates: Each member's update.
+            change: The model's change in this round, with the updates' sign.
+        """
+        self._start_from(base)
+        self._round = base, result, updates, change
+        known = [member for member in updates if member in self._latest]
+        if self._change is None or len(known) < _MIN_MEMBERS or len(change) < _MIN_WEIGHTS:
+            return ()
+        now, before = (np.stack([vectors[member] for member in known]) for vectors in (updates, self._latest))
+        return tuple(
+            member for member, is_so in zip(known, _are_unrelated(now, before, self._change), strict=True) if is_so
+        )
+
+    def _start_from(self, base: str) -> None:
+        """Remember the last tested round if it led to `base`. If it was aborted, the rounds before it still count."""
+        if self._round is None:
+            return
+        last_base, last_result, updates, change = self._round
+        if base == last_result:
+            self._latest, self._change = {**self._latest, **updates}, change
+        elif base != last_base:
+            self._latest, self._change = {}, None
+
+
+def _are_unrelated(now: Float64, before: Float64, change: Float64) -> npt.NDArray[np.bool_]:
+    """Apply the test to the members' updates and their last ones, `[members, weights]`, and the model's last change."""
+    now, before, change = _directions(now), _directions(before), _directions(change)
+    whole = _products(now, before)
+    rest = _products(*(_directions(each - _products(each, change[None]) * change, _ROUNDING) for each in (now, before)))
+    typical = median_high(rest.diagonal())
+    is_replay = whole.diagonal() <= np.maximum(0, _products(now, change[None])[:, 0])
+    has_no_trace = rest.diagonal() < typical / 2
+    return np.asarray((typical >= _MIN_COSINE) & (is_replay | _follows(whole)) & (has_no_trace | _follows(rest)))
+
+
+def _follows(cosines: Float64) -> npt.NDArray[np.bool_]:
+    """Return whether each member follows another; `cosines[i, j]` compares i's update with j's last one."""
+    return np.asarray((cosines > np.maximum(cosines.diagonal()[:, None], cosines.T) + _ROUNDING**2).any(axis=1))
+
+
+def _directions(vectors: Float64, shortest: float = 0.0) -> Float64:
+    """Return the vectors scaled to length 1; those no longer than `shortest` become zero."""
+    lengths = np.sqrt(np.square(vectors).sum(axis=-1, keepdims=True))
+    return np.asarray(np.divide(vectors, lengths, out=np.zeros_like(vectors), where=lengths > shortest))
+
+
+def _products(left: Float64, right: Float64) -> Float64:
+    return np.asarray(np.einsum("ik,jk->ij", left, right))  # Unlike `@`, this wakes no threads of BLAS.

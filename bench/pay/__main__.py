@@ -12,7 +12,7 @@ from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
 from statistics import fmean
 
-from bench.pay import goals, shapley
+from bench.pay import goals, idling, shapley
 from bench.pay.cases import ATTACKED, RULES, Attacked, attacked
 from bench.pay.senders import ATTACKS
 
@@ -106,6 +106,7 @@ def _format_attack_cell(attacked: Sequence[Attacked]) -> str:
 
 PARTS: Mapping[str, Callable[[Executor], Iterable[str]]] = {
     "shapley": shapley.comparison,
+    "idling": idling.comparison,
     "goals": lambda processes: [*fairness(processes, SEED), "", *robustness(processes, ATTACK_SEEDS, ROUNDS)],
 }
 

@@ -17,9 +17,11 @@ from bench.pay.data import Dataset, Examples, dataset, skewed_equally
 from bench.pay.networks import Network, Stack, l2_norm
 from bench.pay.simulation import BUDGET, TASK, F, specification
 from fabric_fl.aggregation import BlobFile, ModelBlob, Tensors
-from fabric_fl.aggregation.millionths import NUM_EXAMPLES
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES, unrelated_key
 from fabric_fl.learning import describe_mlp
-from fabric_fl.scoring.gains import Measured, Movements
+from fabric_fl.scoring.continuity import Continuity
+from fabric_fl.scoring.gains import Movements
+from fabric_fl.scoring.leave_one_out import score_scale
 from fabric_fl.scoring.updates import Updates
 from fl_chaincode.incentives import settlement
 from fl_chaincode.incentives.standing_rule import AVERAGE, CumulativeScores
@@ -140,6 +142,7 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
     run, turns = np.arange(runs)[:, None], np.zeros((runs, count))
     last = theirs = np.zeros_like(weights)
     known = np.zeros((runs, 0, weights.shape[1]), np.float32)
+    scales = [score_scales(network, *first) for first in zip(weights, holdouts, strict=True)]
     units, scores = [], []
     for number in range(1, setting.rounds + 1):
         updates = network.train(weights, training, setting.rate, setting.epochs, random)
@@ -154,7 +157,8 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
             turns[run, chosen] += 1
         rows = updates[run, chosen].reshape(runs, -1, case.group, weights.shape[1]).mean(2)
         units.append(chosen[:, :: case.group])
-        scores.append([score_round(network, *state) for state in zip(weights, rows, known, holdouts, strict=True)])
+        states = zip(weights, rows, known, holdouts, scales, strict=True)
+        scores.append([score_round(network, *state) for state in states])
         share = (shares[run, chosen] / shares[run, chosen].sum(1, keepdims=True)).astype(np.float32)
         last, theirs, known = (share[..., None] * updates[run, chosen]).sum(1), updates[:, 1], rows
         weights = weights + last
@@ -194,20 +198,27 @@ def task_of(rule: str, members: int, rounds: int) -> Task:
 
 
 def settlements(
-    task: Task, units: np.ndarray, scores: np.ndarray, records: np.ndarray, group_size: int = 1
+    task: Task,
+    units: np.ndarray,
+    scores: np.ndarray,
+    records: np.ndarray,
+    group_size: int = 1,
+    unrelated: Sequence[Sequence[int]] = (),
 ) -> Iterator[tuple[Settlement, list[Opening]]]:
     """Compute the payments of one simulated task with the contract's code, and yield them round by round.
 
     Each item is the round's `Settlement` (its record of payments) and the validators' revealed scores.
+    `unrelated` has, for each round, the members whose updates all validators report as unrelated.
     """
     cumulative, first = CumulativeScores(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
     for number, (scored, (helped, new)) in enumerate(zip(units.tolist(), scores.tolist(), strict=True), start=1):
         groups = tuple(task.trainers[unit : unit + group_size] for unit in scored)
         names, included = [group[0] for group in groups], tuple(member for group in groups for member in group)
+        reported = [task.trainers[member] for member in unrelated[number - 1]] if unrelated else []
         openings = {}
         for scorer, count, *given in zip(task.validators, records.tolist(), helped, new, strict=True):
             by_helped, by_new = (dict(zip(names, kind, strict=True)) for kind in given)
-            metrics = {NUM_EXAMPLES: 10**6 * count}
+            metrics = {NUM_EXAMPLES: 10**6 * count} | {unrelated_key(task.trainers, each): 10**6 for each in reported}
             both = (by_helped, metrics, by_new) if task.scoring.by_merit else (by_new, metrics)
             openings[scorer] = Opening(TASK, number, scorer, "", *both)
         model = Model(TASK, number, number, 1, None, "", None, included, {}, None, None, task.validators)
@@ -216,10 +227,36 @@ def settlements(
         yield settlement.compute_settlement(task, round_, evidence, cumulative), list(openings.values())
 
 
+def unrelated_members(models: np.ndarray, selected: np.ndarray, updates: np.ndarray) -> list[list[int]]:
+    """Return for each round the members whose updates the product finds unrelated to their earlier ones.
+
+    Args:
+        models: The first model and that after each round.
+        selected: The members that trained, `[round, update]`.
+        updates: Their changes of the weights, `[round, update, weight]`.
+    """
+    continuity, found = Continuity(), []
+    for j, change in enumerate(np.diff(models.astype(np.float64), axis=0)):
+        by_member = dict(zip(map(str, selected[j]), updates[j].astype(np.float64), strict=True))
+        found.append([int(member) for member in continuity.unrelated(str(j), str(j + 1), by_member, change)])
+    return found
+
+
+def score_scales(network: Network, first: np.ndarray, holdouts: Sequence[Examples]) -> np.ndarray:
+    """Return the factor by which each validator multiplies its scores, given the first model's weights."""
+    others = {} if network.is_regression else {"accuracy": 0.0}  # Only the name matters.
+    return np.array([score_scale({"loss": float(network.loss(first, *part)), **others}) for part in holdouts])
+
+
 def score_round(
-    network: Network, weights: np.ndarray, rows: np.ndarray, known: np.ndarray, holdouts: Sequence[Examples]
-) -> list[list[Measured | None]]:
-    """Score one simulated round's updates (`rows`) on each validator's held-out data.
+    network: Network,
+    weights: np.ndarray,
+    rows: np.ndarray,
+    known: np.ndarray,
+    holdouts: Sequence[Examples],
+    scales: np.ndarray,
+) -> np.ndarray:
+    """Score one simulated round's updates (`rows`) on each validator's held-out data, with its factor in `scales`.
 
     The result's axes are `[scoring rule, validator, kind of score, update]`. The rules are `standing` and `merit`. The
     two kinds of score are how much an update lowers the loss, and how much its novel component does. That component is
@@ -230,7 +267,8 @@ def score_round(
     rules = [Movements(updates, len(rows), F, base, model_is_known=is_merit) for is_merit in (False, True)]
     halfway = rules[0].halfway().tensors.flat()
     gradients = [network.gradient(halfway, x, y, np.full(len(y), 1 / len(y), np.float32)) for x, y in holdouts]
-    return [[movements.scores_by_slope(gradient) for gradient in gradients] for movements in rules]
+    scores = np.array([[movements.scores_by_slope(gradient) for gradient in gradients] for movements in rules], float)
+    return scores * scales[:, None, None]
 
 
 def _split_among_organisations(

@@ -50,6 +50,7 @@ class Network:
 
     def __init__(self, dataset: Dataset, hidden: int, *, is_tanh: bool = False) -> None:
         self._kind, self._is_tanh = dataset.kind, is_tanh
+        self.is_regression = dataset.kind == "regression"
         self._shapes = list(pairwise([dataset.x.shape[1], *([hidden] if hidden else []), dataset.y.shape[1]]))
 
     def initial(self, random: np.random.Generator) -> np.ndarray:

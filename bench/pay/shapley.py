@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 from scipy.stats import rankdata
 
-from bench.pay.batches import score_round, settlements, task_of
+from bench.pay.batches import score_round, score_scales, settlements, task_of, unrelated_members
 from bench.pay.coalitions import Federation, Send, Trained, shapley_values
 from bench.pay.data import Examples
 from bench.pay.networks import Network
@@ -124,19 +124,23 @@ def scores_of(simulated: Simulated) -> np.ndarray:
     models, updates = simulated.trained.models, simulated.trained.updates
     known = [updates[0, :0], *updates[:-1]]
     rounds = zip(models[:-1], updates, known, strict=True)
-    scores = [score_round(simulated.network, *round_, simulated.division.holdouts) for round_ in rounds]
+    holdouts = simulated.division.holdouts
+    scales = score_scales(simulated.network, models[0], holdouts)
+    scores = [score_round(simulated.network, *round_, holdouts, scales) for round_ in rounds]
     return np.rint(1e6 * np.array(scores, np.float64)).astype(np.int64).transpose(1, 0, 3, 2, 4)
 
 
-def settle(rule: str, scores: np.ndarray, holdouts: Sequence[Examples]) -> tuple[np.ndarray, ScoreFindings]:
+def settle(rule: str, scores: np.ndarray, simulated: Simulated) -> tuple[np.ndarray, ScoreFindings]:
     """Return each member's share of the tokens that the chaincode would pay for a simulated task's scores.
 
-    The shares come in a pair with a `ScoreFindings`, which names the members whose updates were all zeros, were copied,
-    or raised the loss.
+    The shares come in a pair with a `ScoreFindings`, which names members with useless updates or low pay.
     """
+    holdouts, trained = simulated.division.holdouts, simulated.trained
     rounds, count = len(scores), len(holdouts)
     task, records = task_of(rule, count, rounds), np.array([len(part.y) for part in holdouts])
-    settled, opened = zip(*settlements(task, np.tile(np.arange(count), (rounds, 1)), scores, records), strict=True)
+    selected = np.tile(np.arange(count), (rounds, 1))
+    unrelated = unrelated_members(trained.models, selected, trained.updates)
+    settled, opened = zip(*settlements(task, selected, scores, records, unrelated=unrelated), strict=True)
     paid = [sum(settlement.payments.get(member, 0) for settlement in settled) for member in task.trainers]
     return normalised(np.array(paid)), score_findings(task, settled, (each for round_ in opened for each in round_))
 
@@ -145,8 +149,8 @@ def pay(table: Table, case: Case, simulated: Simulated) -> Paid:
     """Return the members' shares of the reward budget in a simulated task, under each payment rule."""
     training, holdouts, _ = simulated.division
     by_standing, by_merit = scores_of(simulated)
-    merit, findings = settle("merit", by_merit, holdouts)
-    shares = {MERIT: merit, STANDING: settle("standing", by_standing, holdouts)[0]}
+    merit, findings = settle("merit", by_merit, simulated)
+    shares = {MERIT: merit, STANDING: settle("standing", by_standing, simulated)[0]}
     if simulated.again is not None:
         shares |= rival_shares(simulated.network, simulated.trained, training, holdouts)
         shares[AGAIN] = normalised(simulated.again)
@@ -182,13 +186,13 @@ def tables(tasks: Sequence[Paid]) -> Iterator[str]:
     faulty |= {
         f"shuffled: {table.name}": [paid for paid in faulty["shuffled"] if paid.table == table] for table in TABLES
     }
-    yield from _markdown_table_lines(
+    yield from markdown_table_lines(
         f"Percent of the reward budget that must change hands to reach the Shapley shares, in {len(compared['all'])} "
         "tasks, and Spearman's rank correlation with them:",
         ("rule", *compared, "rank"),
         (_shapley_distance_row(rule, compared) for rule in compared["all"][0].shares if rule != SHAPLEY),
     )
-    yield from _markdown_table_lines(
+    yield from markdown_table_lines(
         "If all members are honest: what the least paid one gets in nine of ten tasks, and in what share of the tasks "
         "the product reports something about any member:",
         ("case", *_RULES, *_REPORTS),
@@ -197,7 +201,7 @@ def tables(tasks: Sequence[Paid]) -> Iterator[str]:
             for name, some in honest.items()
         ),
     )
-    yield from _markdown_table_lines(
+    yield from markdown_table_lines(
         "If one member is careless or cheats: its mean payment, and in what share of the tasks the product reports it:",
         ("case", *_RULES, *_REPORTS),
         (
@@ -213,7 +217,7 @@ def misplaced(shares: np.ndarray, target: np.ndarray) -> float:
 
 
 _RULES = (MERIT, STANDING, SHAPLEY)
-_REPORTS = ("zero", "copies", "harmful", "members not told apart")
+_REPORTS = ("zero", "copies", "harmful", "unrelated", "named at all", "members not told apart")
 
 
 def _has_faulty_member(case: Case) -> bool:
@@ -221,7 +225,7 @@ def _has_faulty_member(case: Case) -> bool:
     return case.send is not None or case.division == "shuffled"
 
 
-def _markdown_table_lines(caption: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
+def markdown_table_lines(caption: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
     """Yield the lines of a caption and a Markdown table, with all columns but the first aligned on the right."""
     yield from (caption, "", f"| {' | '.join(headings)} |", f"|---|{'--:|' * (len(headings) - 1)}")
     yield from (f"| {' | '.join(row)} |" for row in rows)
@@ -268,14 +272,13 @@ def _tenth_percentile(values: list[float]) -> float:
 
 
 def _finding_rate_cells(tasks: Sequence[Paid], members: int | None) -> Iterator[str]:
-    """Yield four table cells, each with the percentage of simulated tasks in which fabric-fl gives a certain warning.
+    """Yield a table cell for each of `_REPORTS`, with the percentage of simulated tasks in which it is given.
 
-    The first three warnings are that a member's updates were all zeros, were copied, or raised the loss. For these,
-    only the first `members` members count, or all if that is None. The fourth is that the scores are too uncertain to
-    rank the members.
+    For reports about a member, only the first `members` members count, or all if that is None.
     """
     names = task_of("merit", 6, 1).trainers[:members]
     idle = [[rounds for name, rounds in paid.findings.idle.items() if name in names] for paid in tasks]
-    for kind in ("zero", "copies", "harmful"):
+    for kind in ("zero", "copies", "harmful", "unrelated"):
         yield f"{fmean(any(getattr(rounds, kind) for rounds in some) for some in idle):.0%}"
+    yield f"{fmean(any(name in paid.findings.reasons for name in names) for paid in tasks):.0%}"
     yield f"{fmean(paid.findings.indistinct is not None for paid in tasks):.0%}"

@@ -8,6 +8,7 @@ from typing import Any
 
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.ledger.display_names import listed
+from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.errors import UnknownNameError
 
 logger = logging.getLogger(__name__)
@@ -110,16 +111,20 @@ def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, 
 
     is_checked = False
 
-    def checked(model: Any, job: Any) -> object:
+    @Callback  # Its copies in worker processes would each warn.
+    def check(read: set[str]) -> None:
         nonlocal is_checked
-        job, read = track_reads(job)
-        returned = fit(model, job)
         if not is_checked and read.isdisjoint({"data", "organisation"}):
             logger.warning(
                 "`fit` reads neither `job.data` nor `job.organisation`, so all organisations train on the same data. "
                 "Train on `job.data`, or pass a `fit` for each organisation, in a dict by name"
             )
         is_checked = True
+
+    def checked(model: Any, job: Any) -> object:
+        job, read = track_reads(job)
+        returned = fit(model, job)
+        check(read)
         return returned
 
     return checked

@@ -18,11 +18,12 @@ import warnings
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from importlib import import_module
+from functools import lru_cache
 from itertools import count
 from logging.handlers import QueueHandler
 from multiprocessing.connection import Connection
 from pathlib import Path
+from pkgutil import resolve_name
 from queue import SimpleQueue
 from typing import Any, TextIO
 
@@ -38,6 +39,7 @@ _outbox: SimpleQueue[tuple[Any, ...]] = SimpleQueue()  # Unlike a pipe, it can b
 _inboxes: dict[int | None, SimpleQueue[bytes]] = {None: SimpleQueue()}
 """The queue of the parent's requests, under None, and one for each awaited outcome of a callback, by its ticket."""
 _tickets = count()
+_cached_functions: dict[int, Callable[..., Any]] = {}
 
 
 def outcome_of(function: Callable[[], Any]) -> bytes:
@@ -76,8 +78,11 @@ class ParentFunction:
     """A function that runs in the parent: the worker's copy of a `Callback`."""
 
     key: int
+    is_awaited: bool
 
     def __call__(self, *arguments: Any) -> Any:
+        if not self.is_awaited:
+            return _outbox.put(("callback", None, self.key, outcome_of(lambda: arguments)))
         ticket = next(_tickets)
         _inboxes[ticket] = SimpleQueue()
         _outbox.put(("callback", ticket, self.key, outcome_of(lambda: arguments)))
@@ -85,6 +90,11 @@ class ParentFunction:
             return value_of(_inboxes[ticket].get())
         finally:
             del _inboxes[ticket]
+
+
+def cached_function(key: int, function: Callable[..., Any], parameters: Mapping[str, Any]) -> Callable[..., Any]:
+    """Return this process's only copy of a function that the parent has wrapped in `functools.cache`."""
+    return _cached_functions.setdefault(key, lru_cache(**parameters)(function))
 
 
 def serve(pipe: Connection, parent: int, start_method: str | None) -> None:
@@ -113,7 +123,7 @@ class _Host:
 
     def __init__(self) -> None:
         self._objects: dict[int, Any] = {}
-        self._levels: Mapping[str, int] = {}
+        self._levels: Mapping[str, int] = {"": logging.root.level}
 
     def answer(self, request: bytes) -> bytes:
         return outcome_of(lambda: self._run(*pickle.loads(request)))  # noqa: S301 - It comes from the parent.
@@ -122,7 +132,9 @@ class _Host:
         _look_in(path, directory)
         for module in modules:
             with suppress(Exception):  # The call that needs the module reports the error.
-                import_module(module)
+                found = resolve_name(module)
+                if ":" in module:
+                    found()
         gc.freeze()  # Otherwise, each full collection walks through the libraries' objects.
 
     def place(self, path: Sequence[str], directory: Path, key: int, pickled: bytes) -> None:
@@ -135,12 +147,12 @@ class _Host:
         return getattr(self._objects[key], method)(*arguments, **keywords)
 
     def release(self, key: int) -> None:
-        self._objects.pop(key, None)
+        if (close := getattr(self._objects.pop(key, None), "close", None)) is not None:
+            close()
 
     def _run(self, levels: Mapping[str, int], action: str, arguments: Sequence[Any]) -> Any:
-        for name, level in levels.items():
-            if level != self._levels.get(name, logging.NOTSET if name else logging.WARNING):
-                logging.getLogger(name).setLevel(level)
+        for name in {name for name, _ in levels.items() ^ self._levels.items()}:
+            logging.getLogger(name).setLevel(levels.get(name, logging.NOTSET))
         self._levels = levels
         signal.signal(signal.SIGINT, signal.default_int_handler)  # The parent passes it on if it interrupts the caller.
         try:

@@ -17,27 +17,34 @@ import sys
 import threading
 import warnings
 from collections import defaultdict
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor, wait
+from collections.abc import Callable, MutableMapping
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cache
+from io import BytesIO
 from itertools import count
+from mmap import mmap
 from multiprocessing.connection import Connection
 from multiprocessing.util import Finalize
 from pathlib import Path
-from typing import Any
-from weakref import WeakValueDictionary
+from typing import IO, Any
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 import cloudpickle
+import numpy as np
 from loky.backend.process import LokyProcess
 
 from fabric_fl.aggregation.errors import WorkerError
 from fabric_fl.sdk import worker_process
+from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.worker_process import outcome_of, value_of
 
 _THREAD_LIMITS = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "TF_NUM_INTRAOP_THREADS")
 _POLL_S = 0.25
+_CachedFunction: Any = type(cache(print))
 _keys = count()
+_cached_functions: WeakKeyDictionary[object, int] = WeakKeyDictionary()
 _shown_warnings: defaultdict[str, dict[Any, Any]] = defaultdict(dict)  # by file, for all workers together
 
 
@@ -61,8 +68,8 @@ class Worker:
         self._close_once = Finalize(None, self._close, exitpriority=0)
 
     def preload(self, *modules: str) -> None:
-        """Let the worker import modules, without waiting for it. A module that fails to load is skipped."""
-        self._courier.submit(self._exchange, _request("preload", sys.path, Path.cwd(), modules))
+        """Let the worker import modules, or call each `module:function`, without waiting. Failures are ignored."""
+        self._submit("preload", sys.path, Path.cwd(), modules)
 
     def place(self, item: object) -> Remote:
         """Copy an object into the worker, and return its handle. If the process has died, a new one is started.
@@ -72,21 +79,13 @@ class Worker:
         """
         key = next(_keys)
         try:
-            self._call("place", sys.path, Path.cwd(), key, cloudpickle.dumps(item), may_restart=True)
+            pickled = self._pickled(item, _ObjectPickler)
+            self._result(self._submit("place", sys.path, Path.cwd(), key, pickled, may_restart=True))
         except WorkerError:
             raise
         except Exception as error:  # Pickling runs the object's own code, which may raise anything.
             raise pickle.PicklingError(str(error)) from error
         return Remote(self, key)
-
-    def callback(self, function: Callable[..., Any]) -> Callback:
-        """Return a stand-in for a function, whose copy in the worker calls the function in this process.
-
-        The copy works for as long as the stand-in exists. The function must not call this worker.
-        """
-        callback = Callback(function, next(_keys))
-        self._callbacks[callback.key] = callback
-        return callback
 
     def close(self) -> None:
         """End the process at once. Calls that have not returned raise `WorkerError`."""
@@ -98,6 +97,20 @@ class Worker:
             self._kill()
         self._courier.shutdown()
         self._pipe.close()
+
+    def _pickled(self, item: object, kind: type[_Pickler]) -> bytes:
+        kind(file := BytesIO(), self._callbacks).dump(item)
+        return file.getvalue()
+
+    def _submit(self, action: str, *arguments: Any, may_restart: bool = False) -> Future[bytes]:
+        """Queue a call of a method of the worker's `_Host`. The worker adopts the levels of this process's loggers."""
+        loggers = {"": logging.root, **logging.root.manager.loggerDict}
+        levels = {name: level for name, logger in loggers.items() if (level := getattr(logger, "level", 0))}
+        request = self._pickled((levels, action, arguments), _Pickler)
+        with self._lock:
+            if self._is_closed:
+                raise _closed_error()
+            return self._courier.submit(self._exchange, request, may_restart=may_restart)
 
     def _start(self) -> None:
         self._pipe, other_end = multiprocessing.Pipe()
@@ -114,13 +127,8 @@ class Worker:
             worker_process.kill_group(self._process.pid)
             self._process.join()
 
-    def _call(self, action: str, *arguments: Any, may_restart: bool = False) -> Any:
-        """Run a method of the worker's `_Host`, and return its result or raise its error."""
-        request = _request(action, *arguments)
-        with self._lock:
-            if self._is_closed:
-                raise _closed_error()
-            call = self._courier.submit(self._exchange, request, may_restart=may_restart)
+    def _result(self, call: Future[bytes]) -> Any:
+        """Wait for a call, and return its result or raise its error. Ctrl-C interrupts the call in the worker, too."""
         try:
             while not wait([call], _POLL_S).done:  # An endless wait would miss a signal that another thread receives.
                 pass
@@ -166,11 +174,13 @@ class Worker:
         )
 
     def _handle(self, kind: str, *details: Any) -> None:
-        if kind == "callback":
-            ticket, key, arguments = details
-            self._pipe.send((ticket, outcome_of(lambda: self._callbacks[key](*value_of(arguments)))))
-        else:
+        if kind != "callback":
             _REPORTS[kind](*details)
+            return
+        ticket, key, arguments = details
+        outcome = outcome_of(lambda: self._callbacks[key](*value_of(arguments)))
+        if ticket is not None:
+            self._pipe.send((ticket, outcome))
 
 
 @dataclass(frozen=True)
@@ -186,34 +196,42 @@ class Remote:
         Raises:
             WorkerError: The process that held the object has ended.
         """
-        return self.worker._call("call", self.key, method, arguments, keywords)
+        return self.worker._result(self.worker._submit("call", self.key, method, arguments, keywords))
 
     def release(self) -> None:
-        """Let the worker forget the object."""
+        """Let the worker close the object, if that has the method `close`, and forget it. This does not wait."""
         with suppress(WorkerError):
-            self.worker._call("release", self.key)
+            self.worker._submit("release", self.key)
 
 
-@dataclass(frozen=True)
-class Callback:
-    """A function that stays in this process, also if it is pickled for a worker."""
+class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """Pickles for a worker, and notes in `callbacks` each `Callback` that it meets."""
 
-    function: Callable[..., Any]
-    key: int
+    def __init__(self, file: IO[bytes], callbacks: MutableMapping[int, Callback]) -> None:
+        super().__init__(file)
+        self._callbacks = callbacks
 
-    def __call__(self, *arguments: Any) -> Any:
-        return self.function(*arguments)
+    def reducer_override(self, item: Any) -> Any:
+        if isinstance(item, Callback):
+            self._callbacks[key := next(_keys)] = item
+            return worker_process.ParentFunction, (key, item.is_awaited)
+        if isinstance(item, _CachedFunction) and (item.__module__ == "__main__" or "<locals>" in item.__qualname__):
+            # The worker cannot import it. All its copies there share one cache, as its users here do.
+            key = _cached_functions.setdefault(item, next(_keys))
+            return worker_process.cached_function, (key, item.__wrapped__, item.cache_parameters())
+        return super().reducer_override(item)
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        return worker_process.ParentFunction, (self.key,)
 
+class _ObjectPickler(_Pickler):
+    """Pickles an object that is to stay in a worker, without copying a mapped file into memory."""
 
-def _request(action: str, *arguments: Any) -> bytes:
-    """Pickle a request, with the levels of this process's loggers, which the worker adopts."""
-    loggers = {"": logging.root, **logging.root.manager.loggerDict}
-    levels = {name: logger.level for name, logger in loggers.items() if isinstance(logger, logging.Logger)}
-    request: bytes = cloudpickle.dumps((levels, action, arguments))
-    return request
+    def reducer_override(self, item: Any) -> Any:
+        base = item
+        while isinstance(base, np.ndarray):
+            base = base.base
+        if isinstance(base, mmap):
+            raise pickle.PicklingError("an array is mapped from a file, which may be larger than the memory")
+        return super().reducer_override(item)
 
 
 def _has_message(pipe: Connection, process: LokyProcess) -> bool:

@@ -67,6 +67,8 @@ class ClientTrainer(OwnCodeTrainer):
 
     def module(self, _task: TrainingTask, model: ModelBlob) -> list[Array]:
         """Return a model's weights as the list of numpy arrays that a Flower-style client takes as its parameters."""
+        if not self._round:  # A copy of this trainer may have trained in a worker process.
+            self._local |= self._local_arrays.stored()
         doubles, integers = set(self._architecture.doubles), self._architecture.integers
         sent = [
             np.array(np.rint(array), integers[place])

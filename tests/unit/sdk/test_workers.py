@@ -1,5 +1,6 @@
 """A call in a worker process behaves like a local one, and the worker never outlives its parent."""
 
+import functools
 import logging
 import multiprocessing
 import os
@@ -14,10 +15,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 from fabric_fl.aggregation import WorkerError
 from fabric_fl.learning import DataError
+from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.workers import Worker
 from hlf.osutil.polling import poll_until
 
@@ -53,7 +56,7 @@ def test_an_object_keeps_its_state_in_the_worker_until_it_is_released(worker):
 def test_two_workers_run_at_the_same_time_and_call_back(worker):
     both = threading.Barrier(2)
     with closing(Worker()) as other, ThreadPoolExecutor(2) as threads:
-        places = threads.map(lambda each: run(each, lambda wait: wait(60), each.callback(both.wait)), (worker, other))
+        places = threads.map(lambda each: run(each, lambda wait: wait(60), Callback(both.wait)), (worker, other))
         assert sorted(places) == [0, 1]
 
 
@@ -94,7 +97,7 @@ def test_an_error_that_cannot_be_pickled_arrives_as_text(worker):
 
 def test_a_callbacks_error_is_raised_in_the_worker(worker):
     with pytest.raises(ZeroDivisionError):
-        run(worker, lambda divide: divide(0), worker.callback(lambda by: 1 / by))
+        run(worker, lambda divide: divide(0), Callback(lambda by: 1 / by))
 
 
 def test_the_parents_filters_decide_about_a_warning(worker):
@@ -129,6 +132,17 @@ def test_an_object_that_cannot_be_pickled_is_rejected(worker):
         worker.place(number for number in range(3))
 
 
+def test_an_array_that_is_mapped_from_a_file_is_not_copied(worker, tmp_path):
+    np.save(tmp_path / "x.npy", np.zeros(9))
+    with pytest.raises(pickle.PicklingError, match="mapped from a file"):
+        worker.place({"x": np.asarray(np.load(tmp_path / "x.npy", mmap_mode="r"))[2:]})
+
+
+def test_the_copies_of_a_cached_function_share_one_cache(worker):
+    build = functools.cache(lambda: os.urandom(8))
+    assert run(worker, build) == run(worker, build)
+
+
 def test_code_in_a_worker_may_start_processes(worker):
     def start():
         with multiprocessing.Pool(1) as pool:
@@ -146,7 +160,7 @@ def test_ctrl_c_interrupts_the_call_and_the_worker_keeps_its_objects(worker):
 
     kept, main = worker.place([1]), threading.get_ident()
     with pytest.raises(KeyboardInterrupt):
-        run(worker, wait_for_ever, worker.callback(lambda: signal.pthread_kill(main, signal.SIGINT)))
+        run(worker, wait_for_ever, Callback(lambda: signal.pthread_kill(main, signal.SIGINT)))
     assert kept.call("copy") == [1]
 
 

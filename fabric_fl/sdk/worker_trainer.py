@@ -1,0 +1,119 @@
+"""Let a local network's organisations train and evaluate in its worker processes."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from pickle import PicklingError
+from typing import Any, cast
+
+from fabric_fl.learning.import_allowlist import allowed_factories, allowing
+from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
+from fabric_fl.sdk.callback import Callback
+from fabric_fl.sdk.workers import Remote, Worker
+
+logger = logging.getLogger(__name__)
+
+_LIBRARIES = {
+    "tensorflow": ("fabric_fl.learning.tff.runtime:tensorflow", "tensorflow"),  # The first is quicker, if it works.
+    "keras": ("keras",),
+    "torch": ("torch",),
+}
+_STAYING = ("module", "together")
+"""Methods whose results are of use only in this process. `module` must also work after the workers have ended."""
+
+
+def preload_libraries(worker: Worker) -> None:
+    """Let a worker import the libraries that this process has imported, because training will probably need them."""
+    worker.preload(*(name for library, names in _LIBRARIES.items() if library in sys.modules for name in names))
+
+
+def balanced(sizes: Mapping[str, int], workers: Sequence[Worker]) -> dict[str, Worker]:
+    """Give each organisation a worker, so that all workers have about the same number of examples."""
+    loads, chosen = dict.fromkeys(workers, 0), {}
+    for name in sorted(sizes, key=sizes.__getitem__, reverse=True):
+        chosen[name] = worker = min(loads, key=loads.__getitem__)
+        loads[worker] += sizes[name]
+    return chosen
+
+
+def in_worker(worker: Worker, organisation: str, trainer: Trainer) -> Trainer:
+    """Return a trainer whose copy in a worker process does the work."""
+    # Messages name the class, and its module shows whether the trainer is built in, and so whether seeds are secret.
+    namesake = type(type(trainer).__name__, (_WorkerTrainer,), {"__module__": type(trainer).__module__})
+    return cast("Trainer", namesake(worker, organisation, trainer))
+
+
+class _WorkerTrainer:
+    """Forwards the calls of a trainer's methods, whichever it has, to its copy. Other attributes are the original's.
+
+    The copy is made at the first call, and again after `close`, which is to it what a restart is to a job. If the
+    trainer cannot be copied, the original does the work.
+    """
+
+    def __init__(self, worker: Worker, organisation: str, trainer: Trainer) -> None:
+        self._worker, self._organisation, self._trainer = worker, organisation, trainer
+        self._copy: Remote | None = None
+        self._is_movable = True
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._trainer, name)
+        is_forwarded = callable(found) and name not in _STAYING and not name.startswith("_")
+        return partial(self._call, name) if is_forwarded else found
+
+    def close(self) -> None:
+        """Close the trainer and its copy."""
+        copy, self._copy = self._copy, None
+        if copy is not None:
+            copy.release()
+        self._trainer.close()
+
+    def _call(self, method: str, /, *arguments: Any, **keywords: Any) -> Any:
+        if self._copy is None and self._is_movable:
+            self._move(*arguments[:1])
+        if self._copy is None:
+            return getattr(self._trainer, method)(*arguments, **keywords)
+        if method == "select":  # Its argument reads and changes the organisation's history of tasks.
+            return self._copy.call("select", Callback(*arguments))
+        return self._copy.call("run", allowed_factories(), method, arguments, keywords)
+
+    def _move(self, task: object = None) -> None:
+        table = abilities(self._trainer).table
+        if table is not None and isinstance(task, TrainingTask) and task.data is not None:
+            table.examples(task.data)  # The file is read once, so that both processes know the same records.
+        try:
+            self._copy = self._worker.place(_Copy(self._trainer))
+        except PicklingError as error:
+            self._is_movable = False
+            logger.warning(
+                "%s trains in this process, because its data, model or functions cannot be copied to another: %s. "
+                "Pass arrays or a file, and a function that builds the model",
+                self._organisation,
+                str(error).partition("\n")[0][:200],
+            )
+
+
+class _Copy:
+    """A trainer in a worker process."""
+
+    def __init__(self, trainer: Trainer) -> None:
+        self._trainer = trainer
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        if (take_turns := getattr(self._trainer, "take_turns", None)) is not None:
+            take_turns()
+
+    def run(self, factories: Collection[str], method: str, arguments: Sequence[Any], keywords: dict[str, Any]) -> Any:
+        with allowing(*factories):
+            return getattr(self._trainer, method)(*arguments, **keywords)
+
+    def select(self, choose: Callable[[Any], Any]) -> bool:
+        select = abilities(self._trainer).select
+        assert select is not None  # The original has it.
+        return select(lambda parts: choose(list(parts)))
+
+    def close(self) -> None:
+        self._trainer.close()

@@ -1,0 +1,226 @@
+"""A local network gives the same results with worker processes as without, and reports the same to its user."""
+
+import logging
+import os
+import signal
+import subprocess
+import sys
+import threading
+import warnings
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import fabric_fl as fl
+from fabric_fl.aggregation import WorkerError
+from fabric_fl.learning import TrainerError, describe_mlp
+from fabric_fl.learning.trainer import training_seed
+from fabric_fl.network import NetworkError
+from fabric_fl.sdk.worker_trainer import balanced
+from hlf.osutil.polling import poll_until
+
+NAMES = ["North", "South", "East"]
+LINE = {"slope": np.zeros(3, "f4")}
+SCHEMA = "columns:\n- {name: age, kind: number, low: 0, high: 120}\n- {name: sick, kind: yes-no}\ntarget: sick\n"
+
+
+def examples(seed, count):
+    x = np.random.default_rng(seed).normal(size=(count, 3)).astype("f4")
+    return x, (x @ [1, -2, 0.5] > 0).astype("f4")
+
+
+DATA = {name: examples(seed, count) for seed, (name, count) in enumerate(zip(NAMES, (60, 80, 140), strict=True))}
+
+
+def own_code():
+    """Return `train`'s options. They are local functions, which are sent as those of a script or notebook are."""
+
+    def fit(model, job):
+        x, y = job.data
+        job.log(pid=os.getpid(), seed=job.seed)
+        return {"slope": model["slope"] - 0.2 * x.T @ (x @ model["slope"] - y) / len(y) + np.random.normal(0, 0.01, 3)}
+
+    def evaluate(model, data):
+        return np.mean((data[0] @ model["slope"] - data[1]) ** 2)
+
+    return {"holdout": 0.25, "model": LINE, "fit": fit, "evaluate": evaluate}
+
+
+@pytest.fixture(scope="module")
+def network():
+    with fl.local_network(NAMES, processes=2) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def reference():
+    with fl.local_network(NAMES) as started:
+        yield started
+
+
+@pytest.fixture
+def both(network, reference, caplog):
+    """Return a function that trains the same task with and without processes. No organisation may stay behind."""
+
+    def train(task, model, data, fields, options=dict):
+        for each in (network, reference):
+            each["North"].create_task(task, model, rounds=2, seed=1, **fields)
+        results = [each.train(task, data, **options()) for each in (network, reference)]
+        assert "trains in this process" not in caplog.text
+        return results
+
+    return train
+
+
+def outcome(result):
+    return [(row["digest"], row.get("loss")) for row in result.history], str(result.scores)
+
+
+@pytest.mark.parametrize("fields", [{}, {"masking": {"groups": 1}}], ids=["plain", "masked"])
+def test_built_in_training_gives_the_same_models_and_scores(both, fields):
+    ours, expected = both(f"mlp-{len(fields)}", describe_mlp([3, 4, 1]), DATA, fields, lambda: {"holdout": 0.25})
+    assert outcome(ours) == outcome(expected)
+
+
+@pytest.mark.parametrize("fields", [{}, {"masking": {"groups": 1}}], ids=["plain", "masked"])
+def test_own_code_gives_the_same_models_and_scores_and_its_logged_metrics_arrive(both, network, fields):
+    ours, expected = both(f"own-{len(fields)}", fl.weights_of(LINE), DATA, fields, own_code)
+    assert outcome(ours) == outcome(expected)
+    assert np.array_equal(ours.model["slope"], expected.model["slope"])
+    north, south, east = (me.logged["pid"] for me in network.values())
+    assert ours.history[-1]["pid"] == north == south != east != os.getpid()  # East has half of the examples.
+    assert network["South"].evaluate(ours.committed)["loss"] > 0
+
+
+def test_a_masked_task_on_tables_gives_the_same_predictions(both, tmp_path):
+    (tmp_path / "schema.yaml").write_text(SCHEMA)
+    tables = {name: tmp_path / f"{name}.csv" for name in NAMES}
+    for site, file in enumerate(tables.values()):
+        file.write_text("age,sick\n" + "".join(f"{20 + n + site},{'yes' if n % 3 else 'no'}\n" for n in range(90)))
+    fields = {"data": tmp_path / "schema.yaml", "masking": {"groups": 1}}
+    ours, expected = both("table", None, tables, fields)
+    # The initial counts are rounded at random, so the scales differ a little.
+    assert ours.model.predict({"age": 50}) == pytest.approx(expected.model.predict({"age": 50}), abs=0.05)
+    assert ours.history[-1]["trainers"] == tuple(NAMES)
+
+
+def test_clients_keep_their_state_and_the_result_has_their_local_arrays(both):
+    class Client:
+        def __init__(self, step):
+            self.step, self.calls = step, 0
+
+        def fit(self, parameters, _config):
+            self.calls += 1
+            return [parameters[0] + self.step * self.calls, parameters[1] + self.step], 10, {}
+
+    def clients():
+        return {"client": {name: Client(step) for step, name in enumerate(NAMES, 1)}}
+
+    ours, expected = both(
+        "clients", fl.weights_of([np.zeros(1, "f4"), np.zeros(2, "f4")], local="1"), None, {}, clients
+    )
+    assert [array.tolist() for array in ours.model] == [array.tolist() for array in expected.model] == [[6], [2, 2]]
+
+
+@pytest.mark.tff
+@pytest.mark.parametrize("has_dropout", [False, True])
+def test_a_keras_model_that_organisations_share_trains_as_their_own_would(network, reference, has_dropout):
+    from fabric_fl.learning.tff.runtime import tensorflow
+
+    keras, task = tensorflow().keras, f"keras-{has_dropout:d}"
+    layers = [keras.Input((3,)), keras.layers.Dense(4), *[keras.layers.Dropout(0.3)] * has_dropout]
+    model = keras.Sequential([*layers, keras.layers.Dense(1)])
+    for each in (network, reference):
+        each["North"].create_task(task, model, loss="mse", rounds=2, seed=1, training={"optimizer": "adam"})
+    ours = network.train(task, DATA, holdout=0.25).committed.weights.tensors.flat()
+    expected = reference.train(task, DATA, holdout=0.25, path="in-process").committed.weights.tensors.flat()
+    assert ours == pytest.approx(expected, abs=1e-5)
+
+
+def test_seeds_stay_secret(network):
+    record = network["North"].create_task("secret", fl.weights_of(LINE), rounds=1)
+    network.train("secret", DATA, **own_code())
+    assert network["North"].logged["seed"] != training_seed(record.lot, 1, "Org1MSP") % 2**31
+    record = network["North"].create_task("public", fl.weights_of(LINE), rounds=1)
+    network.train("public", DATA, public_seed=True, **own_code())
+    assert network["North"].logged["seed"] == training_seed(record.lot, 1, "Org1MSP") % 2**31
+
+
+def test_errors_warnings_and_logs_reach_the_user_and_the_task_continues(network, caplog):
+    def careless(_model, _job):
+        warnings.warn("deprecated", FutureWarning, stacklevel=1)
+        logging.getLogger("own").warning("beware")
+
+    def failing(model, job):
+        return 1 / 0 if job.organisation == "South" else own_code()["fit"](model, job)
+
+    network["North"].create_task("errors", fl.weights_of(LINE), rounds=1)
+    with pytest.warns(FutureWarning), pytest.raises(TrainerError, match="changed no weight"):
+        network.train("errors", DATA, **own_code() | {"fit": careless})
+    assert "beware" in caplog.messages
+    assert caplog.text.count("all organisations train on the same data") == 1
+    with pytest.raises(ZeroDivisionError) as caught:
+        network.train("errors", DATA, **own_code() | {"fit": failing})
+    assert caught.value.__notes__ == [
+        "This happened in `fit` of South. The same call of `train` continues the task.",
+        "This happened at South. The other organisations were stopped.",
+    ]
+    with pytest.raises(WorkerError, match="with status 3"):
+        network.train("errors", DATA, **own_code() | {"fit": lambda *_: os._exit(3)})
+    assert network.train("errors", DATA, **own_code()).number == 1
+
+
+def test_code_that_cannot_be_copied_trains_in_this_process_with_a_warning(network, caplog):
+    called, options = threading.Event(), own_code()
+
+    def fit(model, job):
+        called.set()
+        return options["fit"](model, job)
+
+    network["North"].create_task("stays", fl.weights_of(LINE), rounds=1)
+    network.train("stays", DATA, **options | {"fit": dict.fromkeys(NAMES, options["fit"]) | {"East": fit}})
+    assert [me.logged["pid"] == os.getpid() for me in network.values()] == [False, False, True]
+    assert caplog.text.count("trains in this process") == 1
+
+
+def test_workers_get_about_equal_numbers_of_examples():
+    assert balanced({"a": 1, "b": 5, "c": 3, "d": 2}, "XY") == {"b": "X", "c": "Y", "d": "Y", "a": "X"}
+
+
+@pytest.mark.parametrize("processes", [0, -1, 1.5, True, "2"])
+def test_processes_is_a_positive_whole_number(processes):
+    with pytest.raises(NetworkError, match="processes is"):
+        fl.local_network(NAMES, processes=processes)
+
+
+SCRIPT = """
+import os, time
+import numpy as np
+import fabric_fl as fl
+
+def fit(model, job):
+    print(os.getpid())
+    time.sleep(600)
+
+with fl.local_network(["North"], processes=1) as network:
+    network["North"].create_task("long", fl.weights_of([np.zeros(1)]), rounds=1)
+    network.train("long", {"North": [0]}, model=[np.zeros(1)], fit=fit, examples=1)
+"""
+
+
+def test_repeated_ctrl_c_ends_a_script_in_the_middle_of_a_long_fit_and_leaves_no_worker(tmp_path):
+    (tmp_path / "script.py").write_text(SCRIPT)
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+    with subprocess.Popen([sys.executable, tmp_path / "script.py"], start_new_session=True, **pipes) as script:
+        try:
+            worker = Path("/proc", script.stdout.readline().strip(), "stat")
+
+            def has_ended():
+                os.killpg(script.pid, signal.SIGINT)
+                return poll_until(lambda: not worker.exists(), 0.05, 2)
+
+            assert poll_until(has_ended, 0, 120)
+            assert script.communicate(timeout=120)[1].rstrip().endswith("KeyboardInterrupt")
+        finally:
+            script.kill()

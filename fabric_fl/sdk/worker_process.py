@@ -132,9 +132,9 @@ class _Host:
         _look_in(path, directory)
         for module in modules:
             with suppress(Exception):  # The call that needs the module reports the error.
-                found = resolve_name(module)
+                target = resolve_name(module)
                 if ":" in module:
-                    found()
+                    target()
         gc.freeze()  # Otherwise, each full collection walks through the libraries' objects.
 
     def place(self, path: Sequence[str], directory: Path, key: int, pickled: bytes) -> None:

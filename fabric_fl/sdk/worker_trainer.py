@@ -59,9 +59,9 @@ class _WorkerTrainer:
         self._is_movable = True
 
     def __getattr__(self, name: str) -> Any:
-        found = getattr(self._trainer, name)
-        is_forwarded = callable(found) and name not in _STAYING and not name.startswith("_")
-        return partial(self._call, name) if is_forwarded else found
+        attribute = getattr(self._trainer, name)
+        is_forwarded = callable(attribute) and name not in _STAYING and not name.startswith("_")
+        return partial(self._call, name) if is_forwarded else attribute
 
     def close(self) -> None:
         """Close the trainer and its copy."""

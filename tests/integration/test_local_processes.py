@@ -184,6 +184,14 @@ def test_code_that_cannot_be_copied_trains_in_this_process_with_a_warning(networ
     assert caplog.text.count("trains in this process") == 1
 
 
+def test_a_loop_over_rounds_stays_in_this_process_without_a_warning(network, caplog):
+    model, alone = [np.zeros(1, "f4")], {"trainers": ["North"], "validators": ["North"]}
+    network["North"].create_task("loop", fl.weights_of(model), rounds=2, **alone)
+    for _ in network["North"].rounds("loop", model, examples=1):
+        model[0] += 1
+    assert (model[0].tolist(), "trains in this process" in caplog.text) == ([2], False)
+
+
 def test_workers_get_about_equal_numbers_of_examples():
     assert balanced({"a": 1, "b": 5, "c": 3, "d": 2}, "XY") == {"b": "X", "c": "Y", "d": "Y", "a": "X"}
 

@@ -78,9 +78,9 @@ bench: $(STAMP) ## measure speed and memory into bench/results.json
 bench-scores: $(STAMP) ## simulate the scoring rules, and write the tables of bench/pay/README.md (19 minutes of processor time; PART=shapley: 4)
 	@$(BIN)/python -m bench.pay $(PART)
 
-docs: $(STAMP) ## build the manual, with search and the reference, into build/site; any warning is an error
-	@$(KEEP_BYTECODE) NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build
-	@echo "To read it, run $(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site"
+docs: $(STAMP) ## build the manual, with search and the reference, into build/manual/site; any warning is an error
+	@$(KEEP_BYTECODE) $(BIN)/python -m manual
+	@echo "To read it, run $(BIN)/python -m http.server --bind 127.0.0.1 --directory build/manual/site"
 
 lint: $(STAMP) ## ruff and mypy
 	@$(BIN)/ruff check .

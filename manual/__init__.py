@@ -1,1 +1,1 @@
-"""What `make docs` adds to the pages in docs/: the reference, and the files to which the pages link."""
+"""`make docs`: the site of the pages in docs/, with the reference and the files to which the pages link."""

@@ -118,12 +118,7 @@ def _task_fields() -> Pages:
 
 
 def _contract() -> Pages:
-    # This long page would otherwise come first in many searches, before the guides.
-    text = (
-        "---\nsearch: {boost: 0.001}\n---\n"
-        + render().partition("\n## Codes\n")[0]
-        + "\n## Codes\n\nSee [all error codes](errors/index.md).\n"
-    )
+    text = render().partition("\n## Codes\n")[0] + "\n## Codes\n\nSee [all error codes](errors/index.md).\n"
     yield "contract.md", re.sub(r"(`[^`\n]+`)|<", lambda match: match[1] or "&lt;", text)
 
 

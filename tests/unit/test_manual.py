@@ -18,7 +18,7 @@ from fabric_fl.tasks.dp_calibration import DELTA
 from fabric_fl.tasks.taskfields import FIELDS, with_defaults
 from fl_chaincode.reference import describe
 from manual import links, reference
-from manual.text import block, escaped
+from manual.text import block, escaped, with_columns_marked
 
 pytestmark = pytest.mark.text
 
@@ -90,7 +90,7 @@ def test_the_longest_outage_is_the_measured_one():
 
 
 def test_every_page_is_in_the_navigation_and_in_the_readme():
-    navigation = json.dumps(yaml.safe_load((ROOT / "mkdocs.yml").read_text())["nav"])
+    navigation = json.dumps(yaml.safe_load((ROOT / "manual/site.yml").read_text())["nav"])
     pages = [page.name for page in (ROOT / "docs").glob("*.md")]
 
     assert [name for name in pages if f'"{name}"' not in navigation or f"docs/{name}" not in text_of("README.md")] == []
@@ -127,4 +127,12 @@ def test_links_of_the_repository_lead_to_pages_of_the_site():
 
 def test_reference_escapes_markdown_in_messages_and_code_blocks():
     assert escaped("<b> *a* |\n`<c_d>`") == "&#60;b&#62; &#42;a&#42; &#124; `<c_d>`"
+    assert escaped("a_b _c__d") == "a_b &#95;c&#95;&#95;d"
     assert block("```\n") == "````text\n```\n````"
+
+
+def test_only_a_printed_table_is_marked_as_columns():
+    rows = "name   paid  score\nNorth    12   1.00\n```\n"
+    others = f"```python\n{rows}```\nmake demo  # trains\nmake test  # tests\n```\n"
+
+    assert with_columns_marked(f"{others}```\n{rows}") == f"{others}```{{.text .columns}}\n{rows}"

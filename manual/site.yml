@@ -1,18 +1,7 @@
-# `make docs` builds this site. manual/hooks.py adds the README, the reference and the files to which pages link.
+# Zensical's settings. `make docs` copies them to build/manual, to which their paths are relative.
 site_name: fabric-fl
 site_description: Federated learning without a central server, on Hyperledger Fabric and TensorFlow Federated
-site_dir: build/site
-strict: true
-hooks: [manual/hooks.py]
-
-validation:
-  omitted_files: warn
-  absolute_links: warn
-  unrecognized_links: warn
-  anchors: warn
-
 theme:
-  name: material
   font: false  # The theme would load fonts from another host.
   icon: {logo: material/vector-triangle}
   palette:
@@ -25,16 +14,19 @@ extra: {generator: false}
 markdown_extensions:
   - sane_lists  # A numbered list continues after a block of code.
   - tables
-  - pymdownx.highlight
+  - pymdownx.highlight: {line_spans: line}  # site.css indents the rest of a long line.
   - pymdownx.superfences
-  - toc: {permalink: true, toc_depth: 3}
+  - toc:
+      permalink: true
+      toc_depth: 3
+      slugify: {kwds: {case: lower}}  # GitHub's anchors, so that one link works in both places
 
 plugins:
-  - search: {separator: '[\s\-,:;!=\[\]()"`/]+|\.(?!\d)'}
+  - search: {separator: '[\s\-,:;!=\[\]()"`/]+|\.(?!\w)'}  # job.private is one word.
   - mkdocstrings:
       handlers:
         python:
-          paths: [., chaincode, device]
+          paths: [../.., ../../chaincode, ../../device]
           options:
             docstring_section_style: list
             docstring_options: {warn_unknown_params: false, warn_missing_types: false}

@@ -20,14 +20,20 @@ class ModelLibrary(ABC):
 
     @abstractmethod
     def is_model(self, thing: Any) -> bool:
-        """Return whether an object is one of this library's models."""
+        """Return whether an object is one of this library's models.
+
+        It also gets the package's other objects, and whatever `fit` returns.
+        """
 
     @abstractmethod
     def weights(self, model: Any) -> Weights:
         """Wrap a model in the object that reads, replaces and trains its weights."""
 
     def is_data(self, thing: Any) -> bool:
-        """Return whether an object is one of this library's own containers of examples."""
+        """Return whether an object is one of this library's own containers of examples.
+
+        Arrays and data frames need neither this method nor `count`.
+        """
         return False
 
     def count(self, data: Any) -> int | None:
@@ -39,7 +45,10 @@ class ModelLibrary(ABC):
         return True
 
     def select(self, data: Any, rows: Array, is_held_out: bool) -> Any:
-        """Return a container with the examples at the positions `rows`; None if they cannot be selected."""
+        """Return a container with the examples at the positions `rows`; None if they cannot be selected.
+
+        With this method, `holdout` may be a share.
+        """
         return None
 
 

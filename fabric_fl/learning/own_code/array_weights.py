@@ -22,14 +22,24 @@ class ArrayLibrary(ModelLibrary):
 
     @abstractmethod
     def arrays(self, model: Any) -> Mapping[str, Any]:
-        """Return all that a model learns, as arrays by name; none if it gets them only in its first training."""
+        """Return all that a model learns, as arrays by name; none if it gets them only in its first training.
+
+        Floating-point arrays are averaged.
+        """
 
     @abstractmethod
     def with_arrays(self, model: Any, arrays: Mapping[str, Any]) -> Any:
-        """Return the model with these values, ready to train and to predict. It may be the same object or a new one."""
+        """Return the model with these values, ready to train and to predict. It may be the same object or a new one.
+
+        The arrays are copies, in the types that `arrays` first returned.
+        """
 
     def seed(self, model: Any, seed: int) -> None:
-        """Give the round's seed to a model that has its own random generator, before each `fit`."""
+        """Give the round's seed to a model that has its own random generator, before each `fit`.
+
+        Python's and numpy's global generators are seeded anyway. The seed is secret: if the model stores it, reset it
+        before you pass `result.model` to others.
+        """
 
     def weights(self, model: Any) -> Weights:
         """Wrap a model in the object that reads, replaces and trains its weights through the methods above."""

@@ -157,8 +157,8 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
             )
 
 
-def validate_gradient(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors:
-    """Validate the result of `holdout_gradient`, and return it as tensors.
+def validate_gradient(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors | None:
+    """Validate the result of `holdout_gradient`, and return it as tensors; None if a user's `fit` trains and has none.
 
     Raises:
         TrainerError: The result is not a numeric gradient for each of the model's weights.
@@ -166,6 +166,8 @@ def validate_gradient(trainer: Trainer, gradient: Any, weights: Tensors) -> Tens
     method = _method_label(trainer, "holdout_gradient")
     if isinstance(gradient, Tensors) and gradient.size == weights.size:
         return gradient
+    if gradient is None and hasattr(trainer, "own_code_of"):
+        return None
     if gradient is None:
         raise TrainerError(f"{method} returned None; it must return an array for each of the model's")
     return align_to_weights(TrainResult(gradient, 1).delta, weights, method)

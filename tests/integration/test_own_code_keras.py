@@ -91,3 +91,39 @@ def test_the_own_keras_example_runs(keras, capsys):
     runpy.run_path(str(EXAMPLES / "own_keras.py"))
 
     assert float(capsys.readouterr().out.split()[-1]) > 0.75
+
+
+def test_the_gradient_covers_all_batches_of_a_data_set_and_of_a_sequence(keras, tmp_path):
+    class Batches(keras.utils.Sequence):
+        def __len__(self):
+            return 4
+
+        def __getitem__(self, number):
+            return tuple(array[10 * number : 10 * number + 10] for array in DATA)
+
+    def evaluate(model, _data):
+        return model.test_on_batch(*DATA, return_dict=True)
+
+    model = keras.Sequential([keras.Input((4,)), keras.layers.Dense(1)])
+    model.compile("sgd", "mse")
+    for holdout in (tensorflow().data.Dataset.from_tensor_slices(DATA).batch(10), Batches()):
+        found, expected = OwnTask(tmp_path, model).slopes(holdout, model=model, evaluate=evaluate)
+        assert found == pytest.approx(expected, rel=0.01, abs=0.005)
+
+
+def test_jax_has_a_gradient_if_the_loss_is_given(tmp_path, caplog):
+    import jax.numpy as jnp
+
+    def loss(model, batch):
+        return jnp.mean((jnp.tanh(batch[0] @ model["w"]) + model["b"] - batch[1]) ** 2)
+
+    model = {"w": jnp.zeros((4, 1)), "b": jnp.zeros(1), "step": jnp.array(0)}
+    task, options = OwnTask(tmp_path, model), {"model": model, "evaluate": loss}
+
+    found, expected = task.slopes(DATA, loss=loss, **options)
+
+    assert found == pytest.approx(expected, rel=0.01)
+    assert task.slopes(DATA, **options)[0] is None
+    assert "scores by" not in caplog.text
+    assert task.slopes(DATA, loss=lambda model, batch: 2 * loss(model, batch), **options)[0] is None
+    assert "North scores by many calls of `evaluate`, because `loss` is" in caplog.text

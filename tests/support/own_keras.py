@@ -7,6 +7,7 @@ from own_tasks import OwnTask
 import fabric_fl as fl
 from fabric_fl.learning import ModelError, TrainerError
 from fabric_fl.learning.keras.library import Keras
+from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.models import copy_of
 from fabric_fl.testing import check_library
 
@@ -179,3 +180,37 @@ class OwnKerasChecks:
 
         with pytest.raises(TrainerError, match="no optimizer step and changed no weight in round 2"):
             OwnTask(tmp_path, pretrained(keras)).rounds(2, DATA, model=pretrained(keras), fit=up_to_one_epoch)
+
+    @pytest.mark.parametrize("is_compiled", [True, False])
+    def test_the_gradient_is_that_of_evaluate_also_by_running_statistics(self, keras, tmp_path, is_compiled):
+        layers, images = keras.layers, np.random.default_rng(1).normal(size=(700, 3, 3, 1)).astype("f4")
+        last = layers.Dense(3, "softmax", kernel_regularizer=keras.regularizers.L2(0.1))
+        hidden = [layers.Conv2D(2, 2), layers.BatchNormalization(), layers.Dropout(0.5), layers.Flatten()]
+        model = keras.Sequential([keras.Input((3, 3, 1)), *hidden, last])
+        options = {"model": model, "evaluate": lambda model, data: model.test_on_batch(*data, return_dict=True)}
+        if is_compiled:
+            model.compile("sgd", "sparse_categorical_crossentropy")
+        else:
+            options["loss"] = lambda model, batch: keras.losses.SparseCategoricalCrossentropy()(
+                batch[1], model(batch[0])
+            )
+            options["evaluate"] = lambda model, data: {"loss": float(as_array(options["loss"](model, data)))}
+
+        found, expected = OwnTask(tmp_path, model).slopes((images, np.arange(700) % 3), **options)
+
+        assert found == pytest.approx(expected, rel=0.01, abs=5e-4)
+        assert len(found) == 8
+
+    def test_there_is_no_gradient_if_evaluate_has_another_loss_than_the_compiled_one(self, keras, tmp_path):
+        def evaluate(model, data):
+            return {"loss": float(abs(as_array(model(data[0])) - data[1]).mean())}
+
+        model = pretrained(keras)
+        assert OwnTask(tmp_path, model).slopes(DATA, model=model, evaluate=evaluate)[0] is None
+
+    def test_there_is_no_gradient_if_a_layer_computes_with_copies_of_its_statistics(self, keras, tmp_path):
+        model = keras.Sequential([keras.Input((4,)), keras.layers.Normalization(), keras.layers.Dense(1)])
+        model.layers[0].adapt(X)
+        model.compile("sgd", "mse")
+        evaluate = lambda model, data: {"loss": float(((as_array(model(data[0])) - data[1]) ** 2).mean())}  # noqa: E731
+        assert OwnTask(tmp_path, model).slopes(DATA, model=model, evaluate=evaluate)[0] is None

@@ -5,7 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import numpy as np
+
 import fabric_fl as fl
+from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.factory import trainer_for_task
 from fabric_fl.learning.local_state import LocalState
@@ -48,6 +51,27 @@ class OwnTask:
         trainer = self.trainer(data, holdout, **options)
         numbers = range(1, count + 1)
         return [trainer.train(self.training.for_round(j), self.initial, next(_SEEDS)).delta for j in numbers]
+
+    def slopes(self, holdout, **options):
+        """Return the held-out loss's slope along a random direction in each array, by gradient and by `evaluate`.
+
+        The first is None if the trainer has no gradient.
+        """
+        trainer = self.trainer(holdout, holdout, fit=print, examples=1, **options)
+        generator, step = np.random.default_rng(0), 1e-3
+        start = {name: array + generator.uniform(0, 0.2, array.shape) for name, array in self.initial.tensors.items()}
+        directions = {name: generator.normal(size=array.shape) for name, array in start.items()}
+
+        def moved(name, length):
+            arrays = start | {name: start[name] + length * directions[name]}
+            return ModelBlob(Tensors({name: array.astype("f4") for name, array in arrays.items()}))
+
+        def loss(name, length):
+            return trainer.evaluate(self.training, moved(name, length))["loss"]
+
+        gradient = trainer.holdout_gradient(self.training, moved(next(iter(start)), 0))
+        found = None if gradient is None else [np.vdot(gradient[name], directions[name]) for name in start]
+        return found, [(loss(name, step) - loss(name, -step)) / (2 * step) for name in start]
 
 
 def accuracy_of_example(name):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from numbers import Number
 from typing import Any
 
@@ -79,6 +79,11 @@ class ArrayWeights(Weights):
         trained, self.model = super().hand_over(), None
         self.parts = [part._replace(value=self._first[part.name]) if part.is_sent else part for part in self.parts]
         return trained
+
+    def with_sent(self, arrays: Sequence[Any]) -> Any:
+        """Return the model with these objects, such as JAX's tracers, in place of the arrays that updates contain."""
+        sent = {part.name: array for part, array in zip(self.sent, arrays, strict=True)}
+        return self._library.with_arrays(self._template, {part.name: part.value for part in self.parts} | sent)
 
     def _take(self, model: Any) -> None:
         """Make `model` the current one; raise TrainerError if its arrays have other names than the original's."""

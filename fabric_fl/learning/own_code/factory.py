@@ -12,7 +12,7 @@ from fabric_fl.learning.own_code.fit_trainer import FitTrainer
 from fabric_fl.learning.own_code.site import Site
 from fl_chaincode.records import Task
 
-_OPTIONS = ("model", "fit", "evaluate", "examples", "client")
+_OPTIONS = ("model", "fit", "evaluate", "examples", "loss", "client")
 
 
 def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: Mapping[str, Any]) -> OwnCodeTrainer:

@@ -34,7 +34,7 @@ from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModel, CommittedModels
 from fabric_fl.tasks.running_statistics import statistics_of
 from fabric_fl.tasks.taskgroup import name_of
-from fl_chaincode.records import WITHDRAWN, Round, Task
+from fl_chaincode.records import ACTIVE, WITHDRAWN, Round, Task
 from hlf.gateway import GatewayError
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 Observer = Callable[[str, str, int], None]
-Follow = Callable[[], contextlib.AbstractContextManager[FLLedger]]
+Follow = Callable[..., contextlib.AbstractContextManager[FLLedger]]
 
 
 class ProgressBar(Protocol):
@@ -189,7 +189,7 @@ class OrganisationContext:
 
     def _has_left_on_ledger(self) -> bool:
         with contextlib.suppress(GatewayError, LedgerRefused):
-            return self.msp_id in who_left(self.ledger)
+            return self.ledger.participant(self.msp_id).status != ACTIVE and self.msp_id in who_left(self.ledger)
         return False
 
 

@@ -80,6 +80,7 @@ class Retention:
         self._others: dict[str, CommittedModels] = {}
         self._ended: dict[str, frozenset[str]] = {}  # digests that ended tasks still need, by task
         self._warned = -math.inf
+        context.organisation.shares_store()  # This warns before the disk fills.
 
     def act(self, status: TaskStatus, *, waits: bool = True, completely: bool = False) -> None:
         """Free disk space by deleting the updates and models of old rounds from the blob store and the private folder.
@@ -102,6 +103,8 @@ class Retention:
             gathered, batch_size = status.head.j - self._done[0], self._batch_size(status)
             if gathered < (batch_size if waits else 2 * batch_size):
                 return
+        if self._context.organisation.shares_store():
+            return
         self._publisher.sync()
         expired, more = self._load_progress(status), False
         try:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
+from fl_chaincode.codec import to_jsonable
 from fl_chaincode.records import (
     CLOSE,
     DISPUTED,
@@ -35,6 +36,7 @@ from fl_chaincode.responses import (
     ScoredRound,
     SubmittedUpdate,
     Unsettled,
+    fields_of,
 )
 from fl_chaincode.training.quorum import DISPUTE, FIX, current_attestations, decide
 
@@ -203,5 +205,15 @@ class TaskStatus(Answer):
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
         """Parse the JSON response of the contract's `tasks:Status` query."""
-        cancel = value["cancel"]
-        return super().from_json({**value, "cancel_wanted_by": cancel["wanted_by"], "cancelled": cancel["decided"]})
+        return super().from_json(_with_cancellation(value))
+
+    @classmethod
+    def from_rule(cls, answer: Mapping[str, Any]) -> Self:
+        """Take the result of the contract's own function for that query, and keep the records that it has decoded."""
+        rest = _with_cancellation(answer)
+        records = {name: rest.pop(name) for name in ("task", "head", "model", "round", "reveals", "attestations")}
+        return cls(**records, unsettled=tuple(rest.pop("unsettled")), **fields_of(cls, to_jsonable(rest)))
+
+
+def _with_cancellation(answer: Mapping[str, Any]) -> dict[str, Any]:
+    return {**answer, "cancel_wanted_by": answer["cancel"]["wanted_by"], "cancelled": answer["cancel"]["decided"]}

@@ -136,7 +136,7 @@ class ContractCalls:
     def _submit(self, function: str, *args: Any) -> bytes:
         return (self._origin or self)._call_with_retry(self._contract.submit, function, *map(_encode_argument, args))
 
-    def _call_with_retry(self, call: Callable[..., bytes], function: str, *args: str) -> bytes:
+    def _call_with_retry(self, call: Callable[..., T], *args: str) -> T:
         """Call the contract, retrying transient gateway errors with backoff. A rejection raises `LedgerRefused`.
 
         A rejection is not raised at once if the gateway reports too few endorsements (`DISAGREEMENT`), because a peer
@@ -149,7 +149,7 @@ class ContractCalls:
             self._unanswered_since = time.monotonic()
         while True:
             try:
-                answer = call(function, *args)
+                answer = call(*args)
             except GatewayError as error:
                 refused = _contract_refusal_in(error)
                 self.has_answered |= refused is not None

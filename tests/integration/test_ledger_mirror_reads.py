@@ -14,9 +14,10 @@ from devnet_tasks import three_organisations
 from waiting import wait_for
 
 from fabric_fl.ledger.mirror import Mirror, cached_ledger
-from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
-from fl_chaincode import dispatch
+from fabric_fl.ledger.mirror.cached_ledger import SharedCopy, followed_ledger
 from fl_chaincode.caller import Caller
+from fl_chaincode.training.status import status
+from hlf.gateway import Network
 from hlf.gateway.retry import RetryingContract
 
 FIRST, SECOND = "Org1MSP", "Org2MSP"
@@ -48,10 +49,10 @@ def asked(monkeypatch):
 
 
 @contextmanager
-def following(tasks, mirror):
+def following(tasks, mirror, member=FIRST, shared=None):
     with tasks.network.gateway("org1") as gateway:
         network = gateway.network(tasks.network.channel)
-        with followed_ledger(network, "fl", Caller(FIRST), mirror) as ledger:
+        with followed_ledger(network, "fl", Caller(member), mirror, shared=shared) as ledger:
             yield ledger
 
 
@@ -80,9 +81,29 @@ def test_the_status_is_computed_once_for_each_block(tasks, task, asked, tmp_path
     computed = []
     with following(tasks, Mirror(tmp_path / "copy")) as ledger:
         wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
-        monkeypatch.setattr(cached_ledger, "dispatch", lambda *given: computed.append(0) or dispatch(*given))
+        monkeypatch.setattr(cached_ledger, "status_rule", lambda *given: computed.append(0) or status(*given))
         assert [ledger.status(task).submitted for _ in range(3)] == [()] * 3
         assert computed == []
+
+
+def test_jobs_that_share_a_copy_get_their_events_and_their_own_status_from_it(
+    tasks, task, asked, tmp_path, monkeypatch
+):
+    shared, peers = SharedCopy(), tasks.ledgers
+    with following(tasks, Mirror(tmp_path / "one"), FIRST, shared) as first:
+        with peers[FIRST].events(task) as of_peer:
+            monkeypatch.delattr(Network, "chaincode_events")
+            with following(tasks, Mirror(tmp_path / "two"), SECOND, shared) as second:
+                wait_for(lambda: is_answered_by_the_copy(second, task, asked))
+                with first.events(task) as events, second.events(task) as others:
+                    send(peers[SECOND], task)
+                    assert next(iter(events)) == next(iter(others)) == next(iter(of_peer))
+                    statuses = [first.status(task), second.status(task)]
+                assert list(events) == asked == []
+        assert statuses == [peers[FIRST].status(task), peers[SECOND].status(task)]
+        assert statuses[0].actions != statuses[1].actions
+        assert not (tmp_path / "two").exists()
+        assert is_answered_by_the_copy(first, task, asked)  # The end of the other job has not stopped the copy.
 
 
 def test_the_copy_reads_no_earlier_models_for_a_status_after_a_revocation(tasks, asked, tmp_path):

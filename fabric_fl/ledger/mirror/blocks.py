@@ -38,6 +38,7 @@ class Call:
         task: The ID of the task that the call concerns, if any.
         round: The number of the round that the call concerns, if any.
         writes: The written values by key; None for a deletion.
+        event: The payload of the call's chaincode event.
     """
 
     transaction: str
@@ -49,6 +50,7 @@ class Call:
     task: str | None
     round: int | None
     writes: dict[str, bytes | None]
+    event: bytes = b""
 
 
 @dataclass(frozen=True)
@@ -120,6 +122,7 @@ def _parse_writing_call(envelope: UnpackedEnvelope, chaincode: str) -> Iterable[
         task=about.get("task"),
         round=about.get("round"),
         writes=writes,
+        event=event.payload,
     )
 
 

@@ -29,7 +29,7 @@ class MirrorState:
 
     def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
         """Return the values of several keys from the local ledger copy, in order, with None for missing keys."""
-        return [self.get(key) for key in keys]
+        return self._reading.get_many(keys)
 
     def put(self, key: str, value: bytes) -> None:
         """Discard a write, because the contract must not change the local ledger copy."""
@@ -56,6 +56,10 @@ class _KnownState(MirrorState):
         """Return a key's record without the fields that only a newer contract knows, or None if it has no record."""
         value = super().get(key)
         return None if value is None else self._drop_unknown_fields(key, value)
+
+    def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
+        """Return the records of several keys, as `get` does."""
+        return [self.get(key) for key in keys]
 
     def scan(self, start: str, end: str) -> Entries:
         """Yield the keys and records with start <= key < end, without the fields that only a newer contract knows."""

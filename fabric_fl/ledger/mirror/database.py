@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import json
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -60,6 +60,11 @@ class Snapshot:
         """Return the bytes of the ledger record under a key, or None if there is none."""
         rows = self.rows("SELECT value FROM record WHERE key = ?", key)
         return rows[0][0] if rows else None
+
+    def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
+        """Return the bytes of the ledger records under these keys, in one query; None for a key that has none."""
+        query = "SELECT key, value FROM record WHERE key IN (SELECT value FROM json_each(?))"
+        return list(map(dict(self.rows(query, json.dumps(list(keys)))).get, keys))
 
     def scan(self, start: str, end: str) -> Iterator[tuple[str, bytes]]:
         """Yield keys and values with start <= key < end, in the order of the keys."""

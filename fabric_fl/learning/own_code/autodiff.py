@@ -17,7 +17,6 @@ from fabric_fl.learning.own_code.array_weights import ArrayWeights
 from fabric_fl.learning.own_code.keras_weights import KerasWeights
 from fabric_fl.learning.own_code.torch_weights import TorchWeights
 from fabric_fl.learning.own_code.weights import Weights
-from fabric_fl.learning.torch.model import unwrapped
 from fabric_fl.learning.torch.runtime import torch
 
 BatchLoss = Callable[[Any, Any], Any]
@@ -87,7 +86,7 @@ def autodiff_of(weights: Weights) -> Autodiff | None:
 class _PyTorch(Autodiff):
     def __init__(self, weights: TorchWeights) -> None:
         super().__init__(weights)
-        self._net = unwrapped(weights.model)  # A distributed wrapper would wait for the other ranks.
+        self._net = weights.undistributed
         self.usual_loss = partial(_cross_entropy_or_squared_error, device=weights.device)
 
     def _differentiate(self, loss: BatchLoss, batch: Any, tensors: Sequence[Any]) -> Slopes:

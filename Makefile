@@ -8,6 +8,7 @@ SEED ?= $(shell date +%s)
 STAMP := $(VENV)/.synced
 # PyTorch, Keras 3, Opacus and Flower, from tests/libraries/uv.lock.
 LIBRARIES := .venv-libraries
+OLDEST := $(abspath $(LIBRARIES))/oldest
 # Files of tests on all cores, each whole in one process, because its tests share what was started for the first of them.
 SIDE_BY_SIDE := @tests/side_by_side
 # Demos and tests start many processes of this checkout, which would compile it each time if they kept no bytecode.
@@ -16,13 +17,14 @@ KEEP_BYTECODE := env -u PYTHONDONTWRITEBYTECODE
 TEST_OPTIONS ?=
 PYTEST := $(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file $(TEST_OPTIONS)
 # Warnings do not fail these tests, because the libraries issue many that we cannot correct.
-LIBRARY_TESTS := $(KEEP_BYTECODE) TFF_PYTHON=$(abspath $(BIN))/python $(LIBRARIES)/bin/python -m pytest tests/libraries -o 'python_files=*_cases.py' -W default
+LIBRARY_PYTEST := $(KEEP_BYTECODE) TFF_PYTHON=$(abspath $(BIN))/python $(LIBRARIES)/bin/python -m pytest -o 'python_files=*_cases.py' -W default
+LIBRARY_TESTS := $(LIBRARY_PYTEST) tests/libraries
 
 .DEFAULT_GOAL := help
-.PHONY: help python demo demo-plain demo-masked check check-changed test test-core test-rest test-libraries test-all test-durations test-fabric chaos soak bench bench-scores docs lint lint-libraries network-up network-down network-status clean quick-tests tff-platform
+.PHONY: help python demo demo-plain demo-masked check check-changed test test-core test-rest test-libraries test-oldest-flower test-all test-durations test-fabric chaos soak bench bench-scores docs lint lint-libraries network-up network-down network-status clean quick-tests tff-platform
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' Makefile
 
 # pyenv's python3.13 on PATH answers only while pyenv has it chosen; the one in pyenv's folder always does.
 python: ## print the path of the Python that PYTHON names, such as python3.13
@@ -55,6 +57,12 @@ test-rest: $(STAMP) ## the slow tests, which `make test` leaves out: TensorFlow,
 
 test-libraries: lint-libraries ## the tests with PyTorch, Keras 3, Opacus and Flower, in an environment of 7 GB
 	@$(LIBRARY_TESTS) $(SIDE_BY_SIDE) -p file_by_file -p library_counts $(TEST_OPTIONS)
+	@make --no-print-directory test-oldest-flower
+
+test-oldest-flower: $(LIBRARIES)/.synced ## Flower Apps with the oldest flwr and cryptography that pyproject.toml accepts
+	@$(BIN)/uv pip install --quiet --no-config --no-deps --python $(LIBRARIES)/bin/python --target $(OLDEST) \
+	  $$(grep -oE '"(flwr|cryptography)>=[0-9.]+' pyproject.toml | sed 's/"//; s/>=/==/')
+	@PYTHONPATH=$(OLDEST) $(LIBRARY_PYTEST) tests/libraries/flower_run_cases.py tests/libraries/flower_strategy_cases.py $(SIDE_BY_SIDE) -p file_by_file $(TEST_OPTIONS)
 
 test-all: test ## `make test`, and then the rest
 	@$(MAKE) --no-print-directory test-rest
@@ -109,7 +117,7 @@ $(STAMP): pyproject.toml chaincode/pyproject.toml device/pyproject.toml uv.lock
 	@test -e $@ || echo "Installing what fabric-fl needs into $(VENV): up to 3 GB, a few minutes the first time." >&2
 	@test -x $(BIN)/python || { python=$$($(MAKE) --no-print-directory --silent python) && "$$python" -m venv $(VENV); }
 	@test -x $(BIN)/uv || $(BIN)/python -m pip install --quiet uv
-	@VIRTUAL_ENV=$(abspath $(VENV)) UV_PROJECT_ENVIRONMENT=$(abspath $(VENV)) $(BIN)/uv sync --python $(BIN)/python $$(test -t 2 || echo --quiet) --frozen --all-packages --all-extras --no-extra opacus --no-extra torch --compile-bytecode
+	@VIRTUAL_ENV=$(abspath $(VENV)) UV_PROJECT_ENVIRONMENT=$(abspath $(VENV)) $(BIN)/uv sync --python $(BIN)/python $$(test -t 2 || echo --quiet) --frozen --all-packages --all-extras --no-extra flower --no-extra opacus --no-extra torch --compile-bytecode
 	@touch $@
 
 # The recipe calls `make`, not $(MAKE), because even `make --dry-run` executes a line that contains $(MAKE).

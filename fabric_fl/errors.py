@@ -32,6 +32,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── ExamplesMissingError             the examples' data is not installed
     ├── ExposureError                    a masked task would, with other tasks, reveal an organisation's update
     ├── FileRefused                      a table cannot be added, or is no longer stored
+    ├── FlowerAppError                   a Flower App cannot be loaded, or a task cannot express it
     ├── GatewayError                     a call to the ledger failed
     │   ├── CommitError                  committed as invalid: decide anew
     │   ├── CommitStatusError            sent; whether it was committed is unknown: ask again

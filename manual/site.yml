@@ -56,7 +56,7 @@ nav:
           - own-kinds.md
           - api.md
           - Task files: tasks.md
-          - Compared with Flower: flower.md
+          - Coming from Flower: flower.md
       - Contributions and tokens:
           - pay.md
           - market.md

@@ -20,6 +20,7 @@ _COMMANDS = {  # {heading in the help: {command: ("module:attribute", summary)}}
     "Train together": {
         "task": ("fabric_fl.cli.task:task", "Create, show and cancel tasks; elect their validators."),
         "participant": ("fabric_fl.cli.participant:participant", "Register, declare data, and take part in tasks."),
+        "run": ("fabric_fl.cli.apps.run:run", "Run a Flower App, as a simulation or as your job."),
         "round": ("fabric_fl.cli.round:round_", "List and watch a task's rounds."),
         "models": ("fabric_fl.cli.models:models", "List, show and export committed models."),
         "compare": ("fabric_fl.cli.compare:compare", "Compare the common model with your own."),

@@ -10,8 +10,7 @@ from __future__ import annotations
 import difflib
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -28,6 +27,7 @@ from fabric_fl.cli.support.accept_option import with_accept
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.files import require_files
 from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.interrupt import interruptible
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import runnable
@@ -210,7 +210,7 @@ def run(
 
     with (
         job_lock(settings.private, task, _eprint if wait else None),
-        _interruptible(task),
+        interruptible(task),
         ExitStack() as resources,
     ):
 
@@ -275,15 +275,6 @@ def run(
         out.text("\n".join((f"Model {model.number} of {task}: {model.digest}{text}", *filter(None, [benefit]))), value)
         if sys.stderr.isatty() and sys.stdout.isatty() and not out.is_json:
             _print_conclusion(me, model, own)
-
-
-@contextmanager
-def _interruptible(task: str) -> Iterator[None]:
-    try:
-        yield
-    except KeyboardInterrupt:
-        _eprint(f"\nStopped. Nothing is lost: the same command continues {task}.")
-        sys.exit(130)
 
 
 def _print_conclusion(me: Participant, model: CommittedModel, own: SavedDataOptions | None) -> None:

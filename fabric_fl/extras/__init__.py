@@ -14,7 +14,7 @@ _LISTS = {
     "web": Path(__file__).with_name("web.txt"),
 }
 """Extras that are installed from a list of tested versions: pip cannot meet the pins that their libraries publish."""
-EXTRAS = (*_LISTS, "examples", "notebook", "opacus", "polars", "s3", "torch")
+EXTRAS = (*_LISTS, "examples", "flower", "notebook", "opacus", "polars", "s3", "torch")
 
 
 def pip_arguments(extra: str) -> tuple[str, ...]:

@@ -73,6 +73,16 @@ class RunOptions:
         return self.stop is not None and self.stop.is_set()
 
 
+class Pacer(Protocol):
+    """A program that runs beside a job and prepares each round's training, as a Flower App's ServerApp does."""
+
+    def observe(self, status: TaskStatus) -> None:
+        """Note the task's status. The job calls this between its steps."""
+
+    def await_turn(self, j: int) -> None:
+        """Return when the organisation may train model `j`. The job holds no lock meanwhile."""
+
+
 @dataclass
 class OrganisationContext:
     """The ledger client, blob stores, trainer and settings that all jobs of one organisation share.
@@ -94,6 +104,7 @@ class OrganisationContext:
         follow: Opens a ledger client that reads from a local copy of the ledger; None if there is no such copy.
         progress_bar: Opens a job's progress bar, given the job's option `progress`.
         logged: The latest value of each metric that the user's training code has logged, for the progress bar.
+        pacer: Keeps the jobs in step with another program; None if there is none.
         has_left: Whether the last job ended because the organisation withdrew or was removed from the channel.
     """
 
@@ -117,6 +128,7 @@ class OrganisationContext:
     create_if_counted: Callable[[str], object] = lambda _task: None
     logged: Mapping[str, float] = field(default_factory=dict)
     has_left: bool = False
+    pacer: Pacer | None = None
 
     def __post_init__(self) -> None:
         self.reader = BlobReader(self.store, self.others, self.msp_id)

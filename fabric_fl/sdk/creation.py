@@ -53,7 +53,7 @@ class Creator:
     def create(self, task: str, model: Any, fields: Mapping[str, Any], *, accept: Accept) -> Task:
         """Create a task on the ledger from a model and settings, and return its record."""
         existing = self._ledger.find_task(task)
-        trainers = self._default_trainers(model) if existing is None else existing.trainers
+        trainers = self.default_trainers(model) if existing is None else existing.trainers
         given = {**fields, "id": task, "trainers": fields.get("trainers") or trainers}
         with offering_own_code() if _could_be_own_code(model, fields) else nullcontext():
             draft = draft_of(model, given, partial(fetch_model, self._ledger, self._reader))
@@ -94,7 +94,7 @@ class Creator:
         """Return the fields of a task that this `Creator` has postponed until the records are counted; else none."""
         return self._uncounted[task].spec if task in self._uncounted else {}
 
-    def _default_trainers(self, model: Any) -> tuple[str, ...]:
+    def default_trainers(self, model: Any = None) -> tuple[str, ...]:
         """Return the MSP IDs of a new task's trainers, for use if its creator names none.
 
         These are all organisations that can train. If `model` continues an earlier task, only that task's trainers

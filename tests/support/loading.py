@@ -4,8 +4,8 @@ import importlib
 import pkgutil
 import re
 
-# Importing these starts TensorFlow or a program, or needs PyTorch.
-_LEFT_OUT = re.compile(r"\.tff|__main__|examples\.take_part")
+# Importing these starts TensorFlow or a program, or needs PyTorch or Flower.
+_LEFT_OUT = re.compile(r"\.tff|\.flower\.(?!errors)|__main__|examples\.take_part")
 
 
 def modules_of(package):

@@ -17,7 +17,7 @@ from core_alone import PLUG_INS, TABLE_READERS
 
 ROOT = Path(__file__).parents[2]
 ABOVE = {"audit", "cli", "web", "workspace", "devices", "reporting", "network", "participant", "jobs", "tasks", "sdk"}
-ABOVE |= {"notebook", "testing"}
+ABOVE |= {"flower", "notebook", "testing"}
 # By part, the parts that it never imports.
 FORBIDDEN = {
     "blobs": ABOVE | {"learning", "ledger", "scoring"},

@@ -247,7 +247,7 @@ def test_every_file_that_a_page_names_is_there(page):
 def test_every_name_that_tests_and_benchmarks_import_exists():
     """Many of them run only with Fabric's binaries, and would reveal a moved name much later."""
     for folder in ("tests", "bench", "demo", "examples"):
-        for file in (ROOT / folder).rglob("*.py"):
+        for file in {*(ROOT / folder).rglob("*.py")} - {*ROOT.glob("tests/libraries/flower_*")}:  # These need flwr.
             for node in ast.walk(ast.parse(file.read_text())):
                 ours = isinstance(node, ast.ImportFrom) and (node.module or "").split(".")[0] in PACKAGES
                 for name in node.names if ours else ():

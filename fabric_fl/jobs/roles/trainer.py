@@ -416,6 +416,8 @@ class TrainerRole:
         context = self._context
         model = context.models.read(j - 1)
         self._check_trainer_once(model)
+        if context.organisation.pacer is not None:
+            context.organisation.pacer.await_turn(j)
         if self._selection is not None:
             self._selection.begin()
         training = context.training.for_round(

@@ -1,0 +1,1 @@
+"""Commands for a project folder, such as a Flower App."""

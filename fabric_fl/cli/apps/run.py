@@ -1,0 +1,94 @@
+"""`fabric-fl run`: run a Flower App as a simulation, or as one organisation's job."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import sys
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import click
+
+from fabric_fl._waivers import CLIPPED_UPDATE, REVEALED_UPDATE
+from fabric_fl.cli.support.accept_option import with_accept
+from fabric_fl.cli.support.interrupt import interruptible
+from fabric_fl.cli.support.output import Output, with_output
+
+_SETTINGS: dict[str, Any] = {"metavar": "SETTINGS", "multiple": True}
+
+
+@click.command()
+@click.argument("app", type=click.Path(path_type=Path), default=".")
+@click.option(
+    "-c",
+    "--run-config",
+    help="Values in place of the app's defaults, such as \"lr=0.1 name='x'\", or a .toml file. They are public "
+    "if you create the task.",
+    **_SETTINGS,
+)
+@click.option("--node-config", help="The ClientApp's node config, such as \"path='/data'\".", **_SETTINGS)
+@click.option("--masked", is_flag=True, help="Mask the updates (secure aggregation); join only a task that does.")
+@click.option("--loss", metavar="NAME", help="The metric that scores models. Default: the only one that ends in loss.")
+@click.option("--nodes", type=click.IntRange(1), help="Organisations in a simulation. Default: as in Flower.")
+@click.option("--processes", type=click.IntRange(1), help="Processes in which a simulation's ClientApps run.")
+@click.option("--directory", type=click.Path(path_type=Path), help="Keep a simulation's network in this folder.")
+@click.option(
+    "--task",
+    envvar="FABRIC_FL_TASK",
+    show_envvar=True,
+    help="Take part in this task as one organisation, instead of a simulation.",
+)
+@click.option("--profile", type=click.Path(path_type=Path), help="With --task, your organisation's folder.")
+@click.option("--create", is_flag=True, help="Create the task, instead of waiting for it.")
+@click.option("--budget", type=click.IntRange(0), help="The new task's reward budget, in tokens.")
+@click.option("--fields", help='Further fields of the new task, such as "patience_s=600 bits=8".', **_SETTINGS)
+@click.option("--accept-config", is_flag=True, help="Take the task's run config where it differs from the app's.")
+@with_accept(
+    {
+        REVEALED_UPDATE: "the task and others together reveal an organisation's update",
+        CLIPPED_UPDATE: "the task's quantisation clips an update",
+    }
+)
+@click.option("--without-noise", is_flag=True, help="Train without noise although there is a privacy budget.")
+@with_output
+def run(
+    app: Path,
+    run_config: tuple[str, ...],
+    node_config: tuple[str, ...],
+    fields: tuple[str, ...],
+    budget: int | None,
+    out: Output,
+    **options: Any,
+) -> None:
+    """Run the Flower App in the folder APP without a server, with every round verified, scored and paid.
+
+    With --task, this is your organisation's job; --profile is FABRIC_FL_PROFILE by default. Otherwise it is a
+    simulation on this computer.
+    """
+    from fabric_fl import flower
+    from fabric_fl.flower.project import flattened, parse_settings
+    from fabric_fl.tasks.taskfields import FIELDS
+
+    logging.getLogger("flwr").propagate = False  # Flower prints its own log.
+    given = {name: value for text in fields for name, value in parse_settings(text).items()}
+    if unknown := [name for name in given if name not in FIELDS or name in ("id", "model")]:
+        raise click.UsageError(f"--fields cannot set {unknown[0]}. `fabric-fl task fields` lists the fields.")
+    for name, texts in ("run_config", run_config), ("node_config", node_config):
+        options[name] = {key: value for text in texts for key, value in flattened(parse_settings(text)).items()}
+    is_kept = options["task"] or options["directory"]
+    with (
+        interruptible((options["task"] or "the simulation") if is_kept else None),
+        contextlib.redirect_stdout(sys.stderr),  # What the app prints is no result.
+    ):
+        result = flower.run(app, **options, **(given | ({} if budget is None else {"budget": budget})))
+    value = {
+        "task": result.committed.task.id,
+        "model": result.number,
+        "digest": result.digest,
+        "history": result.history,
+        "scores": [asdict(score) for score in result.scores.values()],
+        "findings": result.scores.findings,
+    }
+    out.text(f"{result.history}\n\n{result.scores}\n\nModel {result.number}: {result.digest}", value)

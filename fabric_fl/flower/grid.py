@@ -1,0 +1,201 @@
+"""`LedgerGrid`: the grid that a ServerApp gets. It turns a strategy's rounds into those of a task."""
+
+from __future__ import annotations
+
+import logging
+import zlib
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol
+
+from flwr.app import ArrayRecord, Message, MetricRecord
+from flwr.serverapp.strategy import Strategy
+
+from fabric_fl.flower import task_setup
+from fabric_fl.flower.background_job import BackgroundJob
+from fabric_fl.flower.base_grid import BaseGrid, own_messages_error
+from fabric_fl.flower.comparison import equivalent_of
+from fabric_fl.flower.errors import FlowerAppError
+from fabric_fl.flower.hooks import aggregating_to, replaced, setting_of
+from fabric_fl.flower.messages import ModelForm, arrays_of, common_message
+from fabric_fl.flower.node import Node, Run
+from fabric_fl.flower.project import Project
+from fabric_fl.flower.run_config import RunConfig
+from fabric_fl.learning.own_code.models import weights_of
+from fabric_fl.learning.task_config import Scalar, config_of
+from fabric_fl.participant import Participant
+from fabric_fl.sdk.result import Result
+from fl_chaincode.records import Task
+
+logger = logging.getLogger(__name__)
+
+
+class Train(Protocol):
+    """A function that lets this process's organisations take part, each with its node, until the task has ended."""
+
+    def __call__(self, nodes: Mapping[str, Node], job: BackgroundJob) -> Result: ...
+
+
+@dataclass(frozen=True)
+class Part:
+    """This process's part in a task.
+
+    Attributes:
+        task: The task's ID.
+        members: Its organisations with their node configs. The first one reads the ledger, and creates the task.
+        fields: The user's fields for the task; None if another organisation creates it.
+        train: Lets the organisations take part. It gets their nodes by MSP ID.
+        answering: Returns an organisation's `Node.answer`, which runs in the process in which it trains.
+    """
+
+    task: str
+    members: Mapping[Participant, Mapping[str, Scalar]]
+    fields: Mapping[str, Any] | None
+    train: Train
+    answering: Callable[[str, Node], Callable[..., object]] = lambda _msp_id, node: node.answer
+
+
+class TaskEnded(BaseException):
+    """Ends a ServerApp whose task has ended early. An app's `except Exception` does not catch it."""
+
+
+class LedgerGrid(BaseGrid):
+    """A grid that lists all of a task's trainers, and reaches only the nodes of this process.
+
+    The ledger decides which nodes train. Run the ServerApp within `job.servers_turn()`.
+
+    Args:
+        project: The app.
+        config: Its settings.
+        part: This process's part in the task.
+        inbox: An empty folder for the messages to the nodes.
+        undo: Collects the changes to the strategy.
+
+    Attributes:
+        job: The organisations' job. It starts with the first message for training.
+        round: The number of the strategy's current round.
+    """
+
+    def __init__(self, project: Project, config: RunConfig, part: Part, inbox: Path, undo: ExitStack) -> None:
+        self._project, self._config, self._part, self._inbox, self._undo = project, config, part, inbox, undo
+        self._me = next(iter(part.members))
+        self._task = self._me.ledger.find_task(part.task)
+        trainers = (part.fields or {}).get("trainers") or self._me.creator.default_trainers()
+        super().__init__(task_setup.node_ids(len(trainers if self._task is None else self._task.trainers)))
+        self.job, self.round, self.run_id = BackgroundJob(), 0, zlib.crc32(part.task.encode())
+        self._strategy: Strategy | None = None
+        self._call: dict[str, Any] = {}
+        self._model = ArrayRecord()  # as the strategy has it
+        self._local: dict[Node, Callable[..., object]] = {}
+        self._missing: set[int] = set()  # the models that are past the task's horizon
+        self._caught_up = 0  # the newest model when this run began
+
+    def on_start(self, strategy: Strategy, call: dict[str, Any]) -> None:
+        """Prepare a strategy and the arguments of its `start`. An existing task's initial model replaces the app's."""
+        if self._strategy is not None:
+            if self.round or strategy is self._strategy:
+                remedy = "Call it once, for all rounds. Change the settings of later rounds in `configure_train`."
+                raise FlowerAppError("the ServerApp calls `start` again, and a task has one call", remedy=remedy)
+            return  # A strategy leaves its rounds to one that it wraps.
+        if not {"initial_arrays", "num_rounds"} <= call.keys():
+            raise own_messages_error()
+        task_setup.require_nodes(strategy, len(self.nodes))
+        self._strategy, self._call, self._model = strategy, call, call["initial_arrays"]
+        self._form = ModelForm.of(arrays_of(self._model))
+        if self._task is not None:
+            task_setup.require_same_rounds(self._task, call["num_rounds"])
+            newest = self._me.latest(self._task.id)
+            task_setup.require_same_arrays(self._model, newest)
+            self._caught_up = self.job.newest = newest.number
+            self._fetch(self._task, 0)
+            call["initial_arrays"] = self._model
+        if callable(evaluate := call.get("evaluate_fn")):
+            call["evaluate_fn"] = lambda j, arrays: None if j in self._missing else evaluate(j, arrays)
+
+    def send_and_receive(self, messages: Iterable[Message], *, timeout: float | None = None) -> list[Message]:
+        """Return this process's replies. Messages for training first wait for the round's committed model."""
+        if self._strategy is None:
+            raise own_messages_error()
+        if not self._local:
+            self._begin(self._strategy)
+        if not (messages := list(messages)):
+            return []
+        kind = messages[0].metadata.message_type.partition(".")[0]
+        if kind not in ("train", "evaluate"):
+            raise own_messages_error()
+        message = common_message(messages, self._model)
+        with self.job.jobs_turn():
+            if kind == "train":
+                return self._train(message)
+            return self._evaluate(message, {each.metadata.dst_node_id for each in messages})
+
+    def _begin(self, strategy: Strategy) -> None:
+        """Compare the strategy with the task's rules, create the task if that is this process's part, and join it."""
+        part, existing = self._part, self._task
+        equivalent = equivalent_of(strategy, self._call, self.nodes, existing)
+        if part.fields is not None:  # For an existing task, this only checks that the fields are the same.
+            config = self._config.published() if existing is None else config_of(existing.config)
+            fields = task_setup.task_fields(strategy, equivalent, self.nodes, part.fields)
+            model = weights_of(arrays_of(self._model))
+            self._me.create_task(part.task, model, rounds=self._call["num_rounds"], config=config, **fields)
+        self._task = task = self._me.ledger.task(part.task)
+        count_key = setting_of(strategy, "weighted_by_key", "num-examples")
+        shared = (count_key, equivalent.is_weighted, equivalent.evaluation, self._inbox)
+        self._run = Run(self.run_id, self._project, self._config, self._form, *shared)
+        everyone = list(dict.fromkeys((*task.trainers, *task.validators, *(me.msp_id for me in part.members))))
+        ids = dict(zip(everyone, task_setup.node_ids(len(everyone)), strict=True))
+        nodes = {
+            me.msp_id: Node(self._run, ids[me.msp_id], config, me.private / task.id / "flower")
+            for me, config in part.members.items()
+        }
+        self._local = {node: part.answering(msp_id, node) for msp_id, node in nodes.items()}
+        own = partial(self._aggregate, strategy, strategy.aggregate_train)
+        self._undo.enter_context(replaced(strategy, "aggregate_train", own))
+        for me in part.members:
+            me.keep_pace_with(self.job)
+        self.job.start(partial(part.train, nodes, self.job))
+
+    def _train(self, message: bytes) -> list[Message]:
+        assert self._task is not None
+        self.round += 1
+        self._run.training_file(self.round).write_bytes(message)
+        self.job.allow(self.round)
+        if not self.job.await_model(self.round):
+            raise TaskEnded
+        self.job.with_retry(partial(self._fetch, self._task, self.round))
+        return self._replies(self._local, "train")
+
+    def _evaluate(self, message: bytes, sampled: set[int]) -> list[Message]:
+        """Let the sampled nodes evaluate. If other nodes are out of reach, this process's nodes always do."""
+        is_simulation = set(self.nodes) <= {node.id for node in self._local}
+        nodes = [node for node in self._local if node.id in sampled or not is_simulation]
+        if self.round >= self._caught_up and self.round not in self._missing:
+            due = [node for node in nodes if node.reply(self.round, "evaluate", self._model) is None]
+            with ThreadPoolExecutor(len(self._local)) as pool:
+                list(pool.map(lambda node: self._local[node](message, self._model, self.round), due))
+        return self._replies(nodes, "evaluate")
+
+    def _replies(self, nodes: Iterable[Node], kind: str) -> list[Message]:
+        return [reply for node in nodes if (reply := node.reply(self.round, kind, self._model)) is not None]
+
+    def _aggregate(
+        self, strategy: Strategy, own: Callable[..., Any], server_round: int, replies: Iterable[Message]
+    ) -> tuple[ArrayRecord | None, MetricRecord | None]:
+        """Stand in for `aggregate_train`. The app's `own` still runs, for its metrics and checkpoints."""
+        if self.round in self._missing:
+            return None, None
+        with aggregating_to(strategy, ArrayRecord(dict(self._model))):
+            return self._model, own(server_round, replies)[1]
+
+    def _fetch(self, task: Task, j: int) -> None:
+        """Make committed model `j` the strategy's, unless the stores may have deleted it."""
+        if j < self.job.newest - task.horizon_rounds:
+            if not self._missing:
+                logger.warning("the ServerApp skips the models of %s that are past its horizon", task.id)
+            self._missing.add(j)
+        else:
+            self._model = self._form.committed(self._me.model(task.id, j).tensors.arrays())

@@ -1,0 +1,194 @@
+"""`Node`: an organisation's ClientApp as the `client` that `train` takes, with its state in the private folder."""
+
+from __future__ import annotations
+
+import logging
+import zlib
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from flwr.app import ArrayRecord, Context, Error, Message, RecordDict
+from flwr.common.serde import recorddict_from_proto, recorddict_to_proto
+from flwr.proto.recorddict_pb2 import RecordDict as RecordDictProto
+
+from fabric_fl.flower.errors import FlowerAppError
+from fabric_fl.flower.hooks import allow_messages
+from fabric_fl.flower.messages import ModelForm, packed, unpacked
+from fabric_fl.flower.project import Project
+from fabric_fl.flower.run_config import RunConfig
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.own_code.local_metrics import loss_name, numbers_in
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
+from fabric_fl.learning.task_config import Scalar
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
+
+logger = logging.getLogger(__name__)
+
+_KEPT_STATES = 3
+"""A repeated round needs the state before its training, which is at most two calls old."""
+_NO_SCORES: tuple[float, int, dict[str, float]] = (0.0, 0, {})
+
+
+@dataclass(frozen=True)
+class Run:
+    """What all nodes of one run of an app share.
+
+    Attributes:
+        id: Flower's run ID.
+        form: The names and types of the model's arrays.
+        count_key: The name of the metric with a reply's number of examples.
+        is_weighted: Whether updates are weighted by that number.
+        evaluation: The message with which the models are scored, packed; None if the strategy evaluates nothing.
+        inbox: The folder in which the ServerApp leaves each round's message for training.
+    """
+
+    id: int
+    project: Project
+    config: RunConfig
+    form: ModelForm
+    count_key: str
+    is_weighted: bool
+    evaluation: bytes | None
+    inbox: Path
+
+    def training_file(self, j: int) -> Path:
+        """Return the file with the packed message for the training of model `j`."""
+        return self.inbox / f"{j}"
+
+    def warn_once(self, sentence: str) -> None:
+        """Log a warning, unless a node in any process has logged it."""
+        with suppress(FileExistsError):
+            (self.inbox / f"warned-{zlib.crc32(sentence.encode())}").touch(exist_ok=False)
+            logger.warning("%s", sentence)
+
+
+class Node:
+    """One organisation's ClientApp.
+
+    It keeps nothing in memory: after each call, `context.state` and the reply are stored in `folder`. So a restarted
+    job continues with the same state, and a copy of this object in another process is as good as the original.
+
+    Args:
+        run: What all nodes share.
+        node_id: Flower's ID of the node.
+        config: The app's `context.node_config`.
+        folder: A folder in the organisation's private folder.
+    """
+
+    def __init__(self, run: Run, node_id: int, config: Mapping[str, Scalar], folder: Path) -> None:
+        self._run, self.id, self._config, self._folder = run, node_id, config, folder
+        allow_messages(run.id)
+        self._app = run.project.load(run.project.client)  # now, because libraries are seeded only if they are loaded
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self._run, self.id, self._config, self._folder)
+
+    def get_parameters(self, _config: object) -> list[Array]:
+        """Return the initial values of the model's integer arrays, at their positions."""
+        return [self._run.form.integers.get(name, np.zeros(0)) for name in self._run.form.types]
+
+    def fit(self, parameters: list[Array], config: Mapping[str, Any]) -> tuple[list[Array], int, dict[str, float]]:
+        """Send the ClientApp the round's message for training; return its arrays, number of examples and metrics."""
+        j, form = config["server_round"], self._run.form
+        step = _step(j, "train")
+        reply, state = self._call(self._run.training_file(j).read_bytes(), form.record(parameters), step)
+        if reply.has_error():
+            message = f"the ClientApp has answered round {j} with an error: {reply.error.reason}"
+            raise FlowerAppError(message, remedy="Correct the cause. The same command continues the task.")
+        records = list(reply.content.array_records.values())
+        if len(records) != 1 or set(records[0]) != set(form.types):
+            raise FlowerAppError(
+                "the ClientApp's reply must have one ArrayRecord, with the same arrays as the model",
+                remedy="Return the whole model. Keep other arrays in `context.state`.",
+            )
+        count, metrics = self._count_and_metrics(reply)
+        self._store(step, packed(reply, records[0]), state)
+        arrays = [records[0][name].numpy() for name in form.types]
+        return arrays, count if self._run.is_weighted else min(count, 1), metrics
+
+    def evaluate(self, parameters: list[Array], config: Mapping[str, Any]) -> tuple[float, int, dict[str, float]]:
+        """Return the loss, number of examples and metrics by which a model is scored. `context.state` is not kept."""
+        if self._run.evaluation is None:
+            self._run.warn_once("the strategy evaluates nothing, so there are no scores")
+            return _NO_SCORES
+        j = max(1, config["server_round"])
+        reply, _ = self._call(self._run.evaluation, self._run.form.record(parameters), _step(j, "evaluate"), j)
+        if reply.has_error():
+            self._run.warn_once(f"the ClientApp does not evaluate, so it gives no scores: {reply.error.reason}")
+            return _NO_SCORES
+        count, metrics = self._count_and_metrics(reply)
+        name, names = self._run.config.loss or loss_name(metrics), ", ".join(metrics) or "nothing"
+        if name is None:
+            self._run.warn_once(
+                f"no single metric ends in loss, so there are no scores. Name one with `--loss`, out of: {names}"
+            )
+            return _NO_SCORES
+        if name not in metrics:
+            message = f"the loss is to be {name!r}, but the ClientApp's `evaluate` has returned {names}"
+            raise FlowerAppError(message, code="FL-FLOWER-CONFIG", remedy="Name one of these with `--loss`.")
+        accuracies = [each for each in metrics if each.lower().endswith(("acc", "accuracy"))]
+        if len(accuracies) == 1 and accuracies[0] != name and 0 <= metrics[accuracies[0]] <= 1:
+            metrics["accuracy"] = metrics.pop(accuracies[0])
+        return metrics.pop(name), count, metrics
+
+    def answer(self, message: bytes, model: ArrayRecord, j: int) -> None:
+        """Send the ClientApp the ServerApp's message for the evaluation of model `j`, and store the reply."""
+        with GLOBAL_RNG_LOCK:
+            reply, state = self._call(message, model, _step(j, "evaluate"))
+        if not reply.has_error():
+            self._store(_step(j, "evaluate"), packed(reply, None), state)
+
+    def reply(self, j: int, kind: str, model: ArrayRecord) -> Message | None:
+        """Return the stored reply to `train` or `evaluate` in the round of model `j`, with this model; or None."""
+        file = self._folder / f"{_step(j, kind)}.reply"
+        return unpacked(file.read_bytes(), model) if file.exists() else None
+
+    def _call(self, data: bytes, model: ArrayRecord, step: str, j: int | None = None) -> tuple[Message, RecordDict]:
+        """Call the ClientApp with the state from before `step`; return its reply and its new state.
+
+        `j` replaces the number of the round in the message.
+        """
+        sent = unpacked(data, model)
+        for config in sent.content.config_records.values():
+            if j is not None and "server-round" in config:
+                config["server-round"] = j
+        message = Message(sent.content, self.id, sent.metadata.message_type, group_id=sent.metadata.group_id)
+        earlier = [file for file in self._state_files() if file.stem < step]
+        state = recorddict_from_proto(RecordDictProto.FromString(earlier[-1].read_bytes() if earlier else b""))
+        context = Context(self._run.id, self.id, dict(self._config), state, dict(self._run.config.values))
+        try:
+            return self._app(message, context), context.state
+        except ValueError as error:
+            if "function registered with name" not in str(error):
+                raise
+            return Message(Error(0, str(error)), reply_to=message), state
+
+    def _count_and_metrics(self, reply: Message) -> tuple[int, dict[str, float]]:
+        key = self._run.count_key
+        metrics = {name: value for record in reply.content.metric_records.values() for name, value in record.items()}
+        numbers = numbers_in(metrics)
+        if key not in numbers:
+            remedy = f"Add the number of examples to its MetricRecord, as in {{{key!r}: len(data)}}."
+            raise FlowerAppError(f"the ClientApp's reply has no metric {key}", remedy=remedy)
+        return round(numbers.pop(key)), numbers
+
+    def _store(self, step: str, reply: bytes, state: RecordDict) -> None:
+        self._folder.mkdir(parents=True, exist_ok=True)
+        if state or self._state_files():
+            data = recorddict_to_proto(state).SerializeToString()
+            write_atomically(self._folder / f"{step}.state", data, mode=PRIVATE, durable=True)
+            for old in self._state_files()[:-_KEPT_STATES]:
+                old.unlink()
+        write_atomically(self._folder / f"{step}.reply", reply, mode=PRIVATE, durable=True)
+
+    def _state_files(self) -> list[Path]:
+        return sorted(self._folder.glob("*.state"))
+
+
+def _step(j: int, kind: str) -> str:
+    """Return the name of a call of the ClientApp. The names sort in the order of the calls."""
+    return f"{j:08}-{('train', 'evaluate').index(kind)}-{kind}"

@@ -1,0 +1,99 @@
+"""Decide with which run config an organisation runs an app: its own, or the one in the task's `config`."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Self
+
+from fabric_fl._text import listed
+from fabric_fl.flower.errors import FlowerAppError
+from fabric_fl.flower.project import Project
+from fabric_fl.learning.task_config import Scalar, config_of
+from fl_chaincode.records import Task
+
+logger = logging.getLogger(__name__)
+
+_DIGEST, _LOSS = "fabric-fl.app", "fabric-fl.loss"
+"""The entries of a task's `config` that are not part of the run config."""
+
+
+@dataclass(frozen=True)
+class RunConfig:
+    """The settings with which an organisation runs an app.
+
+    Attributes:
+        values: The app's `context.run_config`.
+        chosen: The names of those values that the organisation has given in this call.
+        digest: The digest of the app's files.
+        loss: The name of the metric that scores the models; None for the only one that ends in loss.
+    """
+
+    values: Mapping[str, Scalar]
+    chosen: frozenset[str]
+    digest: str
+    loss: str | None
+
+    @classmethod
+    def of(cls, project: Project, chosen: Mapping[str, Scalar], loss: str | None) -> Self:
+        """Return the app's defaults with the organisation's own values.
+
+        Raises:
+            FlowerAppError: The app has no setting of such a name.
+        """
+        if unknown := [name for name in chosen if name not in project.config]:
+            raise FlowerAppError(
+                f"the app's run config has no {listed(unknown)}",
+                code="FL-FLOWER-CONFIG",
+                remedy=f"Its pyproject.toml has these settings: {', '.join(project.config) or 'none'}.",
+            )
+        return cls({**project.config, **chosen}, frozenset(chosen), project.digest(), loss)
+
+    def published(self) -> dict[str, Scalar]:
+        """Return the `config` of a new task."""
+        return {**self.values, _DIGEST: self.digest} | ({} if self.loss is None else {_LOSS: self.loss})
+
+    def for_task(self, task: Task, *, accept: bool) -> Self:
+        """Return the settings for an existing task. A value that the organisation has chosen is never replaced.
+
+        Args:
+            task: The task's record.
+            accept: Whether the task's values may replace the app's defaults.
+
+        Raises:
+            FlowerAppError: No Flower App has created the task, or it has other values that are not accepted.
+        """
+        theirs = config_of(task.config)
+        digest, loss = theirs.pop(_DIGEST, None), theirs.pop(_LOSS, None)
+        if digest is None:
+            remedy = "Take part as its creator describes, or choose another ID."
+            raise FlowerAppError(f"the task {task.id} was not created by a Flower App", remedy=remedy)
+        ours = {name: _shown(self.values.get(name)) for name in theirs}
+        other = [name for name, value in theirs.items() if _shown(value) != ours[name]]
+
+        def differences(names: list[str]) -> str:
+            return "; ".join(f"{_shown(name)} is {_shown(theirs[name])}, and yours is {ours[name]}" for name in names)
+
+        taken = [name for name in other if name not in self.chosen]
+        if taken and not accept:
+            raise FlowerAppError(
+                f"{task.id} has another run config than your app: {differences(taken)}",
+                code="FL-FLOWER-CONFIG",
+                remedy="Give the value that you want for each with `--run-config`. `--accept-config` takes the task's "
+                "for all others, so check first that none is a path or an amount of noise.",
+            )
+        if taken:
+            logger.warning("you accept the run config of %s: %s", task.id, differences(taken))
+        if kept := [name for name in other if name in self.chosen]:
+            logger.warning("you keep your own values, although in %s %s", task.id, differences(kept))
+        if digest != self.digest:
+            logger.warning("your app's Python files differ from those with which %s was created", task.id)
+        values = {**self.values, **{name: theirs[name] for name in taken}}
+        return type(self)(values, self.chosen, self.digest, self.loss or (None if loss is None else str(loss)))
+
+
+def _shown(value: Scalar | None) -> str:
+    """Return a value as JSON, which distinguishes 1, 1.0 and true, and escapes a creator's control characters."""
+    return "not set" if value is None else json.dumps(value)

@@ -1,0 +1,169 @@
+"""`run`: run a Flower App as a simulation on this computer, or as one organisation's job."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from fabric_fl._waivers import Accept
+from fabric_fl.flower.errors import FlowerAppError
+from fabric_fl.flower.project import Project, flattened
+from fabric_fl.flower.run_config import RunConfig
+from fabric_fl.learning.task_config import Scalar, config_text
+from fabric_fl.participant import connect
+from fabric_fl.sdk.local import local_network
+from fabric_fl.sdk.result import Result
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
+
+if TYPE_CHECKING:
+    from fabric_fl.flower.background_job import BackgroundJob
+    from fabric_fl.flower.grid import Part
+    from fabric_fl.flower.node import Node
+
+logger = logging.getLogger(__name__)
+
+SIMULATED_TASK = "app"
+_FLOWERS_NODES = 2
+_SIMULATED_BUDGET = 10_000
+_POLL_S = 1.0
+
+
+def run(
+    app: str | Path = ".",
+    *,
+    run_config: Mapping[str, Any] | None = None,
+    node_config: Mapping[str, Any] | None = None,
+    masked: bool = False,
+    loss: str | None = None,
+    nodes: int | None = None,
+    processes: int | None = None,
+    directory: str | Path | None = None,
+    task: str | None = None,
+    profile: str | Path | None = None,
+    create: bool = False,
+    accept_config: bool = False,
+    accept: Accept = False,
+    without_noise: bool = False,
+    **fields: Any,
+) -> Result:
+    """Run a Flower App until its task has ended, and return the `Result`, whose `model` is a list of arrays.
+
+    With `task`, this is one organisation's job, which continues after any interruption if you repeat the call. Without
+    it, this is a simulation on a local network, whose task has the ID `app`.
+
+    Args:
+        app: The folder with the app's pyproject.toml.
+        run_config: Values in place of the defaults in that file. The creator's run config is public.
+        node_config: The ClientApp's `context.node_config`. A simulation adds `partition-id` and `num-partitions`.
+        masked: Create a masked task (secure aggregation), or join the task only if it is masked.
+        loss: The name of the metric that scores the models; by default, the only one that ends in loss.
+        nodes: In a simulation, the number of organisations. By default, that of the app's own simulation, or else two
+            as in Flower; with masks at least three.
+        processes: In a simulation, how many processes run the ClientApps. By default, they take turns in this one.
+        directory: In a simulation, the folder that keeps the network, as for `local_network`.
+        task: ID of the task.
+        profile: The organisation's folder; FABRIC_FL_PROFILE by default.
+        create: Create the task. Otherwise the job waits until another organisation has.
+        accept_config: Take the task's run config where it differs from the app's defaults.
+        accept: See `Participant.run`.
+        without_noise: See `Participant.run`.
+        fields: Further fields of the new task, such as `budget`, which is 10,000 tokens in a simulation.
+
+    Raises:
+        FlowerAppError: The app cannot be loaded, a task cannot express it, or it does not suit the existing task.
+        FabricFLError: As `Participant.create_task` and `Participant.train`.
+    """
+    if task is None:
+        _require_unused("one organisation's job, which needs `task`", profile=profile, create=create)
+    else:
+        _require_unused("a simulation, which has no `task`", nodes=nodes, processes=processes, directory=directory)
+        _require_unused("the organisation that passes `create`", **({} if create else fields))
+    project = Project.read(app)
+    project.require_flower()
+    from fabric_fl.flower import server, task_setup  # They import flwr.
+
+    task_setup.require_own_fields(fields)
+    config = RunConfig.of(project, flattened(run_config or {}), loss)
+    config_text(config.published())
+    own, options = flattened(node_config or {}), {"accept": accept, "without_noise": without_noise, "progress": False}
+    fields = ({"masking": {"groups": 1}} if masked else {}) | ({"accept": accept} if accept else {}) | fields
+    with project.importable(), ExitStack() as resources:
+        server_app = server.load_server_app(project)
+        if task is None:
+            usual = max(project.nodes or _FLOWERS_NODES, MIN_GROUP_SIZE if fields.get("masking") else 1)
+            network = {"processes": processes, "directory": directory}
+            part = _simulation(resources, usual if nodes is None else nodes, network, own, fields, options)
+        else:
+            part = _job(resources, task, profile, own, fields if create else None, options, is_masked=masked)
+        if (existing := next(iter(part.members)).ledger.find_task(part.task)) is not None:
+            config = config.for_task(existing, accept=accept_config)
+        return server.serve(server_app, project, config, part)
+
+
+def _simulation(
+    resources: ExitStack,
+    count: int,
+    arguments: Mapping[str, Any],
+    node_config: Mapping[str, Scalar],
+    fields: Mapping[str, Any],
+    options: Mapping[str, Any],
+) -> Part:
+    """Start a local network, whose first organisation creates the task and pays for it."""
+    from fabric_fl.flower.grid import Part
+
+    is_scored = fields.get("scoring", {}).get("rule") != "none"
+    fields = {"budget": _SIMULATED_BUDGET if is_scored else 0, **fields}
+    names = [f"Node {number}" for number in range(count)]
+    network = resources.enter_context(local_network(names, tokens=fields["budget"], **arguments))
+    members = {
+        network[name]: {**node_config, "partition-id": number, "num-partitions": count}
+        for number, name in enumerate(names)
+    }
+
+    def train(nodes: Mapping[str, Node], job: BackgroundJob) -> Result:
+        record = network[names[0]].ledger.task(SIMULATED_TASK)
+        clients = {msp_id: nodes[msp_id] for msp_id in (*record.trainers, *record.validators)}
+        return network.train(SIMULATED_TASK, client=clients, stop=job.stop, **options)
+
+    def answering(msp_id: str, node: Node) -> Callable[..., object]:
+        worker = network.worker_of(msp_id)
+        return node.answer if worker is None else partial(worker.place(node).call, "answer")
+
+    return Part(SIMULATED_TASK, members, fields, train, answering)
+
+
+def _job(
+    resources: ExitStack,
+    task: str,
+    profile: str | Path | None,
+    node_config: Mapping[str, Scalar],
+    fields: Mapping[str, Any] | None,
+    options: Mapping[str, Any],
+    *,
+    is_masked: bool,
+) -> Part:
+    """Connect as one organisation and, unless it has `fields` to create the task with, wait until the task exists."""
+    from fabric_fl.flower.grid import Part
+
+    me = resources.enter_context(connect(profile, masked_only=is_masked))
+    if fields is None and me.ledger.find_task(task) is None:
+        logger.warning("waiting until %s exists. Its creator runs this command with `--create`", task)
+        while me.ledger.find_task(task) is None:
+            time.sleep(_POLL_S)
+    logger.warning("your ServerApp gets the committed models, but only your own organisation's metrics")
+
+    def train(nodes: Mapping[str, Node], job: BackgroundJob) -> Result:
+        return me.train(task, client=nodes[me.msp_id], stop=job.stop, **options)
+
+    return Part(task, {me: node_config}, fields, train)
+
+
+def _require_unused(purpose: str, /, **arguments: Any) -> None:
+    if given := [name for name, value in arguments.items() if value is not None and value is not False]:
+        remedy = "Leave it out, or see `fabric-fl docs flower`."
+        raise FlowerAppError(f"`{given[0]}` is only for {purpose}", code="FL-FLOWER-CONFIG", remedy=remedy)

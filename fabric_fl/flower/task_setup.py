@@ -1,0 +1,77 @@
+"""Create the task for a call of a strategy's `start`, or check that an existing task suits that call."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from flwr.serverapp.strategy import Strategy
+
+from fabric_fl.flower.comparison import Equivalent
+from fabric_fl.flower.errors import FlowerAppError
+from fabric_fl.flower.hooks import SERVER_NODE, setting_of
+from fabric_fl.flower.messages import arrays_of
+from fabric_fl.learning.own_code.models import weights_of
+from fabric_fl.learning.own_code.weights import shape_difference
+from fabric_fl.models import CommittedModel
+from fl_chaincode.records import Task
+
+logger = logging.getLogger(__name__)
+
+_FROM_THE_APP = ("rounds", "server", "aggregation", "config")
+
+
+def node_ids(count: int) -> list[int]:
+    """Return the IDs of so many nodes."""
+    return list(range(SERVER_NODE + 1, SERVER_NODE + 1 + count))
+
+
+def require_own_fields(fields: Mapping[str, Any]) -> None:
+    """Raise FlowerAppError for a task field that the app decides."""
+    if given := [name for name in _FROM_THE_APP if name in fields]:
+        remedy = "Change the app's strategy or run config instead."
+        raise FlowerAppError(f"the task's `{given[0]}` comes from the app", code="FL-FLOWER-CONFIG", remedy=remedy)
+
+
+def require_nodes(strategy: Strategy, count: int) -> None:
+    """Raise FlowerAppError if a strategy would wait for ever for more nodes than there are."""
+    names = ("min_available_nodes", "min_train_nodes", "min_evaluate_nodes")
+    least, name = max((setting_of(strategy, name, 1), name) for name in names)
+    if least > count:
+        raise FlowerAppError(
+            f"the strategy's `{name}` is {least}, and there {'is' if count == 1 else 'are'} only {count}",
+            remedy=f"In a simulation, pass `--nodes {least}`. On a network, more organisations must register first.",
+        )
+
+
+def task_fields(
+    strategy: Strategy, equivalent: Equivalent, nodes: Sequence[int], fields: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return the fields of a task that trains as a strategy does, with the user's own `fields`."""
+    chosen: dict[str, Any] = {"server": equivalent.server, "aggregation": equivalent.aggregation}
+    if fields.get("masking"):
+        if equivalent.k < len(nodes):
+            logger.warning("all %d nodes train in a masked task, although the strategy samples fewer", len(nodes))
+        return chosen | dict(fields)
+    # Flower continues with fewer replies, but a rule's `byzantine` was compared only for all of them.
+    k = fields.get("k", equivalent.k)
+    least = k if "byzantine" in equivalent.aggregation else setting_of(strategy, "min_train_nodes", k)
+    return chosen | {"k": k, "min_updates": max(1, min(least, k))} | dict(fields)
+
+
+def require_same_rounds(task: Task, rounds: int) -> None:
+    """Raise FlowerAppError unless the ServerApp asks for as many rounds as the task has."""
+    if rounds != task.rounds:
+        raise FlowerAppError(
+            f"your ServerApp asks for {rounds} rounds, and {task.id} has {task.rounds}",
+            code="FL-FLOWER-CONFIG",
+            remedy="Use the run config of the task's creator. For other rounds, create a task with another ID.",
+        )
+
+
+def require_same_arrays(initial: Any, committed: CommittedModel) -> None:
+    """Raise FlowerAppError unless the ServerApp's initial arrays have the shapes of the task's model."""
+    own = weights_of(arrays_of(initial)).initial.layout
+    if difference := shape_difference(own.shapes, committed.weights.layout):
+        raise FlowerAppError(f"your app's model has {difference}", remedy="Use the app of the task's creator.")

@@ -1,0 +1,166 @@
+"""A Flower App that uses much of Flower, and an oracle that runs it with Flower's own code and none of fabric-fl's."""
+
+import importlib.util
+from contextlib import suppress
+
+import numpy as np
+from flwr.app import Context, RecordDict
+
+PROJECT = """
+[project]
+name = "lines"
+version = "1.0.0"
+dependencies = ["flwr[simulation]>=1.20"]
+[tool.flwr.app.components]
+serverapp = "lines:server"
+clientapp = "lines:client"
+[tool.flwr.app.config]
+rounds = 4
+lr = 0.2
+data.noise = 0.1
+"""
+APP = '''
+import os, pathlib, time
+import numpy as np
+from flwr.app import Array, ArrayRecord, ConfigRecord, Message, MetricRecord, RecordDict
+from flwr.clientapp import ClientApp
+from flwr.serverapp import ServerApp
+from flwr.serverapp.strategy import *
+
+
+def halving(message, context, call):
+    """A mod, which halves the learning rate of the last node."""
+    if context.node_config["partition-id"] == 2 and "lr" in message.content["config"]:
+        config = message.content["config"]
+        message.content["config"] = ConfigRecord({**config, "lr": config["lr"] / 2})
+    return call(message, context)
+
+
+client, server = ClientApp(mods=[halving]), ServerApp()
+
+
+def data(context, count=None):
+    part = context.node_config["partition-id"]
+    random = np.random.default_rng(part + 100 * bool(count))
+    x = random.normal(size=(count or (40, 60, 400, 9, 70)[part % 5], 4))
+    return x, x @ [1, -2, 3, 0.5] + part + context.run_config["data.noise"] * random.normal(size=len(x))
+
+
+@client.train()
+def train(message, context):
+    """Gradient descent with a momentum that is kept in `context.state`."""
+    (x, y), config = data(context), message.content["config"]
+    w, steps, b = (message.content["arrays"][name].numpy() for name in ("w", "steps", "b"))
+    assert (w.dtype, steps.dtype.kind in "if", b.shape) == (np.float32, True, ()) or "oracle" in context.node_config
+    gradient = x.T @ (x @ w + b - y) / len(y)
+    if "momentum" in context.state:
+        gradient += 0.5 * context.state["momentum"]["0"].numpy()
+    context.state["momentum"] = ArrayRecord([gradient])
+    seen = context.state["seen"]["evaluations"] if "seen" in context.state else 0
+    if (flag := pathlib.Path(f"hang-in-{config['server-round']}")).exists():
+        flag.rename("hanging")
+        time.sleep(600)
+    b = b - config["lr"] * (np.mean(x @ w + b - y) + 0.1 * seen)
+    arrays = {"w": np.float32(w - config["lr"] * gradient), "steps": steps + 1, "b": np.asarray(b)}
+    metrics = MetricRecord({"num-examples": len(y), "train_loss": float(np.sum(gradient**2))})
+    content = {"arrays": ArrayRecord({name: Array(np.asarray(a)) for name, a in arrays.items()}), "metrics": metrics}
+    return Message(RecordDict(content), reply_to=message)
+
+
+@client.evaluate()
+def evaluate(message, context):
+    """It counts its calls in `context.state`, so calls for scores would change the training if they were kept."""
+    x, y = data(context, 30)
+    seen = context.state["seen"]["evaluations"] if "seen" in context.state else 0
+    context.state["seen"] = MetricRecord({"evaluations": seen + 1})
+    errors = x @ message.content["arrays"]["w"].numpy() + message.content["arrays"]["b"].numpy() - y
+    metrics = {"eval_loss": float(np.mean(errors**2)), "eval_acc": float(np.mean(abs(errors) < 2)), "num-examples": 30}
+    return Message(RecordDict({"metrics": MetricRecord(metrics)}), reply_to=message)
+
+
+class Mine(BASE):
+    """A schedule for the learning rate, and a checkpoint of each model."""
+
+    def configure_train(self, server_round, arrays, config, grid):
+        config["lr"] *= 0.9
+        return super().configure_train(server_round, arrays, config, grid)
+
+    def aggregate_train(self, server_round, replies):
+        losses = [reply.content["metrics"]["train_loss"] for reply in replies]
+        arrays, metrics = super().aggregate_train(server_round, replies)
+        np.save(f"checkpoint-{server_round}.npy", arrays["w"].numpy())
+        return arrays, metrics
+
+
+@server.main()
+def main(grid, context):
+    initial = {"w": np.zeros(4, np.float32), "steps": np.array(0), "b": np.array(0.0)}
+    result = Mine(OPTIONS).start(
+        grid=grid,
+        initial_arrays=ArrayRecord({name: Array(array) for name, array in initial.items()}),
+        num_rounds=context.run_config["rounds"],
+        train_config=ConfigRecord({"lr": context.run_config["lr"]}),
+        evaluate_fn=lambda number, arrays: MetricRecord({"b": float(arrays["b"].numpy())}),
+    )
+    np.savez(
+        "final.npz",
+        w=result.arrays["w"].numpy(),
+        b=[metrics["b"] for metrics in result.evaluate_metrics_serverapp.values()],
+        train=[metrics["train_loss"] for metrics in result.train_metrics_clientapp.values()],
+        evaluate=[metrics["eval_loss"] for metrics in result.evaluate_metrics_clientapp.values()],
+    )
+'''
+
+
+def write_app(folder, base="FedAvg", options="", changes=()):
+    """Write the app with a strategy, and with pairs of a text and its replacement; return the folder."""
+    texts = {"pyproject.toml": PROJECT, "lines.py": APP.replace("BASE", base).replace("OPTIONS", options)}
+    for old, new in changes:
+        assert any(old in text for text in texts.values()), old
+        texts = {name: text.replace(old, new) for name, text in texts.items()}
+    folder.mkdir(parents=True, exist_ok=True)
+    for name, text in texts.items():
+        (folder / name).write_text(text)
+    return folder
+
+
+class PlainGrid:
+    """A grid that calls each node's ClientApp, with copies of the messages."""
+
+    def __init__(self, client, count, config):
+        self.client = client
+        configs = {part + 10: {"partition-id": part, "oracle": True} for part in range(count)}
+        self.contexts = {node: Context(1, node, own, RecordDict(), config) for node, own in configs.items()}
+
+    def get_node_ids(self):
+        return list(self.contexts)
+
+    def send_and_receive(self, messages, timeout=None):
+        copies = [type(each)(metadata=each.metadata, content=RecordDict(dict(each.content))) for each in messages]
+        return [self.client(each, self.contexts[each.metadata.dst_node_id]) for each in copies]
+
+
+def run_with_flower(app, nodes, **changes):
+    """Run the app in the working directory, as Flower's server would; return what it has saved."""
+    with suppress(ImportError):
+        from flwr.supercore.task_identity import TaskIdentity
+
+        TaskIdentity.run_id = TaskIdentity.node_id = TaskIdentity.task_id = 1
+    spec = importlib.util.spec_from_file_location("oracle", app / "lines.py")
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    config = {"rounds": 4, "lr": 0.2, "data.noise": 0.1} | changes
+    module.server(PlainGrid(module.client, nodes, config), Context(1, 1, {}, RecordDict(), config))
+    return saved(app.cwd())
+
+
+def saved(folder):
+    """Return the app's checkpoints and results in a folder."""
+    with np.load(folder / "final.npz") as final:
+        return dict(final) | {file.stem: np.load(file) for file in sorted(folder.glob("checkpoint-*.npy"))}
+
+
+def assert_same(ours, flowers, names=None):
+    assert ours.keys() == flowers.keys()
+    for name in names or flowers:
+        np.testing.assert_allclose(ours[name], flowers[name], rtol=1e-5, atol=1e-5, err_msg=name)

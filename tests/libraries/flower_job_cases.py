@@ -1,0 +1,217 @@
+"""`fabric-fl run` as one organisation's job: separate processes and folders, restarts, and what is refused."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from pathlib import Path
+
+import pytest
+from flower_app import assert_same, run_with_flower, saved, write_app
+from waiting import wait_for
+
+import fabric_fl as fl
+from fabric_fl.flower import FlowerAppError
+
+NAMES = ["North", "South", "East"]
+FABRIC_FL = [sys.executable, "-m", "fabric_fl.cli"]
+NUMBERS = count()
+ALONE = "min_train_nodes=1, min_evaluate_nodes=1, min_available_nodes=1"
+
+
+@pytest.fixture(scope="module")
+def network():
+    with fl.local_network(NAMES, tokens=900) as started:
+        yield started
+
+
+@pytest.fixture(autouse=True)
+def in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@contextlib.contextmanager
+def process(folder, *arguments, **environment):
+    folder.mkdir(exist_ok=True)
+    with (folder / "log").open("a") as log:
+        command = [*FABRIC_FL, *map(str, arguments)]
+        started = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log, env=os.environ | environment)
+    try:
+        yield started
+    finally:
+        started.terminate()
+        started.wait()
+
+
+@pytest.mark.parametrize("masked", [[], ["--masked"]], ids=["plain", "masked"])
+def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_holds(network, tmp_path, masked):
+    task = f"killed-{next(NUMBERS)}"
+    apps = {name: write_app(tmp_path / name / "app", "FedAdam", "eta=0.3") for name in NAMES}
+
+    def job(name, *more):
+        where = ["--task", task, "--profile", network[name].profile, *masked]
+        return process(tmp_path / name, "run", "app", *where, f"--node-config=partition-id={NAMES.index(name)}", *more)
+
+    (tmp_path / "East" / "hang-in-3").touch()
+    with job("North", "--create", "--budget", 400) as north, job("South") as south:
+        with job("East") as east:
+            wait_for(lambda: (tmp_path / "East" / "hanging").exists() or east.poll() is not None, 300)
+            east.kill()
+        with job("East") as east:
+            codes = [each.wait() for each in (east, north, south)]
+
+    assert codes == [0, 0, 0], [(tmp_path / name / "log").read_text()[-2000:] for name in NAMES]
+    expected = run_with_flower(apps["North"], 3)
+    for name in NAMES:
+        assert_same(ours := saved(tmp_path / name), expected, expected.keys() - {"train", "evaluate"})
+        assert (len(ours["train"]), len(ours["evaluate"])) == (4, 4)
+    assert sum(score.payment for score in network["North"].result(task).scores.values()) > 380
+    with process(tmp_path, "audit", task, "--profile", network["South"].profile) as audit:
+        assert audit.wait() == 0, (tmp_path / "log").read_text()
+
+
+def test_ctrl_c_ends_a_job_without_waiting_for_its_training(network, tmp_path):
+    (tmp_path / "hang-in-1").touch()
+    where = ["--task", "interrupted", "--profile", network["North"].profile, "--node-config", "partition-id=0"]
+    app = write_app(tmp_path / "app", options=ALONE)
+
+    with process(tmp_path, "run", app, *where, "--create", "--fields", "trainers=['North']") as job:
+        wait_for(lambda: (tmp_path / "hanging").exists() or job.poll() is not None, 300)
+        job.send_signal(signal.SIGINT)
+        assert job.wait() == 130
+
+    assert (tmp_path / "log").read_text().endswith("Nothing is lost: the same command continues interrupted.\n")
+
+
+def test_participant_serve_runs_an_app(network, tmp_path):
+    app = write_app(tmp_path / "app")
+    program = f"[fabric-fl, run, {app}, --node-config, partition-id=1]"
+    rule = f"{{creators: [Org1MSP], privacy: plain, tasks: [served], program: {program}}}"
+    (network["South"].profile / "assignments.yaml").write_text(f"schema: 1\nassignments: [{rule}]")
+    where = {"task": "served", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
+
+    with process(tmp_path / "South", "participant", "serve", "--profile", network["South"].profile):
+        result = fl.flower.run(app, **where, create=True, trainers=["North", "South"])
+
+    assert [len(row["trainers"]) for row in result.history] == [2] * 4
+    assert_same(saved(tmp_path), run_with_flower(app, 2), ["w", "b"])
+
+
+@pytest.fixture(scope="module")
+def creators_task(network, tmp_path_factory):
+    """A finished task of North alone, with a run config other than the app's."""
+    folder = tmp_path_factory.mktemp("creator")
+    app = write_app(folder / "app", options=ALONE)
+    where = {"task": "config", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
+    with contextlib.chdir(folder):
+        fl.flower.run(app, **where, create=True, trainers=["North"], run_config={"lr": 0.1, "data.noise": 0.0})
+    return app, where
+
+
+def test_a_joiner_must_accept_a_run_config_that_differs_and_keeps_the_values_that_it_gives(creators_task, caplog):
+    app, where = creators_task
+    both = '"data.noise" is 0.0, and yours is 0.1; "lr" is 0.1, and yours is 0.2'
+    printing = [("    initial = ", "    pathlib.Path('config').write_text(str(context.run_config))\n    initial = ")]
+    own = write_app(Path("own"), options=ALONE, changes=printing)
+
+    with pytest.raises(FlowerAppError, match=both):
+        fl.flower.run(app, **where)
+    fl.flower.run(own, **where, run_config={"data.noise": 0.5}, accept_config=True)
+
+    assert Path("config").read_text() == str({"rounds": 4, "lr": 0.1, "data.noise": 0.5})
+    assert 'you keep your own values, although in config "data.noise" is 0.0, and yours is 0.5' in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("base", "changes", "arguments", "message"),
+    [
+        ("FedYogi", [], {}, "your app's Mine gives other models than the rule of config"),
+        ("FedAvg", [("np.zeros(4, np.float32)", "np.zeros(5, np.float32)")], {}, r"model has the shape \[5\]"),
+        ("FedAvg", [], {"run_config": {"rounds": 9}}, "asks for 9 rounds, and config has 4"),
+    ],
+)
+def test_a_joiners_app_must_suit_the_task(creators_task, base, changes, arguments, message):
+    app = write_app(Path("own"), base, ALONE, changes)
+
+    with pytest.raises(FlowerAppError, match=message):
+        fl.flower.run(app, **creators_task[1], **arguments, accept_config=True)
+
+
+def test_a_joiner_that_asks_for_masks_does_not_train_in_a_plain_task(network, tmp_path):
+    app = write_app(tmp_path / "app")
+    with (
+        process(
+            tmp_path,
+            "run",
+            app,
+            "--task",
+            "open",
+            "--create",
+            "--profile",
+            network["North"].profile,
+            "--node-config",
+            "partition-id=0",
+        ),
+        pytest.raises(fl.FabricFLError, match="mask"),
+    ):
+        fl.flower.run(app, task="open", profile=network["South"].profile, node_config={"partition-id": 1}, masked=True)
+
+
+def test_a_cancelled_task_ends_the_server_app(network, tmp_path, caplog):
+    north = network["North"]
+
+    def cancel():
+        wait_for(lambda: north.ledger.find_task("cancelled") is not None, 300)
+        north.ledger.cancel_task("cancelled")
+
+    with ThreadPoolExecutor(1) as pool:
+        cancelled = pool.submit(cancel)
+        where = {"task": "cancelled", "profile": north.profile, "node_config": {"partition-id": 0}}
+        result = fl.flower.run(write_app(tmp_path / "app"), **where, create=True)
+        cancelled.result()
+
+    assert result.number == 0
+    assert "cancelled has ended before round 1, so the ServerApp was stopped" in caplog.text
+    assert not Path("final.npz").exists()
+
+
+OWN_MESSAGES = "    grid.send_and_receive([Message(RecordDict(), grid.get_node_ids()[0], 'query')])\n    initial = "
+BY_NODE = """[
+            Message(RecordDict({"arrays": arrays, "config": ConfigRecord({"node": node})}), node, "train")
+            for node in grid.get_node_ids()
+        ]"""
+
+
+@pytest.mark.parametrize(
+    ("app", "message"),
+    [
+        ({"base": "QFedAvg", "options": "client_learning_rate=0.1"}, "Mine"),
+        ({"options": "min_available_nodes=4"}, "`min_available_nodes` is 4, and there are only 3"),
+        ({"changes": [("    initial = ", OWN_MESSAGES)]}, "sends its own messages"),
+        ({"changes": [("super().configure_train(server_round, arrays, config, grid)", BY_NODE)]}, "different train"),
+        ({"changes": [("@server.main()", "")]}, "does not use Flower's Message API"),
+        ({"changes": [("import os,", "import not_installed, os,")]}, "No module named 'not_installed'"),
+        ({"changes": [("lines:client", "lines:other")]}, "module lines has no other"),
+        ({"changes": [("    initial = ", "    return\n    initial = ")]}, "ended without training"),
+    ],
+    ids=["rule", "nodes", "query", "by-node", "server-fn", "import", "name", "no-start"],
+)
+def test_an_app_that_a_task_cannot_express_is_refused_before_the_task_exists(network, tmp_path, app, message):
+    with pytest.raises(FlowerAppError, match=message):
+        fl.flower.run(write_app(tmp_path / "app", **app), task="refused", profile=network["North"].profile, create=True)
+
+    assert network["North"].ledger.find_task("refused") is None
+    assert [file.name for file in tmp_path.iterdir()] == ["app"]
+
+
+def test_a_pin_that_excludes_the_installed_flower_names_the_versions_that_fit(network, tmp_path, caplog):
+    app = write_app(tmp_path / "app", options="min_available_nodes=4", changes=[(">=1.20", "==1.21.0")])
+
+    with pytest.raises(FlowerAppError, match="min_available_nodes"):
+        fl.flower.run(app, task="pinned", profile=network["North"].profile, create=True)
+
+    assert "the app asks for flwr==1.21.0" in caplog.text
+    assert "Beside fabric-fl, flwr<2,>=1." in caplog.text

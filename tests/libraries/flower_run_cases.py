@@ -1,0 +1,155 @@
+"""`fabric-fl run` as a simulation: an unchanged Flower App gives what Flower's own code gives."""
+
+import contextlib
+import json
+import re
+import shlex
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import numpy as np
+import pytest
+from flower_app import assert_same, run_with_flower, saved, write_app
+from flwr.serverapp.strategy import FedAvg, Strategy
+
+import fabric_fl as fl
+from fabric_fl.flower import FlowerAppError
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.fixture(autouse=True)
+def nothing_stays_changed(tmp_path, monkeypatch):
+    (tmp_path / "ours").mkdir()
+    monkeypatch.chdir(tmp_path / "ours")
+    before = dict(vars(Strategy)), dict(vars(FedAvg)), list(sys.path)
+    yield
+    assert (dict(vars(Strategy)), dict(vars(FedAvg)), sys.path) == before
+    assert "lines" not in sys.modules
+    assert "flower-job" not in [thread.name for thread in threading.enumerate()]
+
+
+def flowers(app, nodes, **config):
+    (folder := app.parent / "flowers").mkdir()
+    with contextlib.chdir(folder):
+        return run_with_flower(app, nodes, **config)
+
+
+@pytest.mark.parametrize(
+    ("base", "options", "nodes", "arguments"),
+    [
+        ("FedAvg", "", 3, {}),
+        ("FedAvg", "", 3, {"processes": 2}),
+        ("FedAvgM", "server_momentum=0.5, server_learning_rate=0.8", 3, {"masked": True}),
+        ("FedAdam", "eta=0.3", 3, {}),
+        ("FedTrimmedAvg", "beta=0.25", 4, {}),
+    ],
+    ids=["fedavg", "processes", "masked", "fedadam", "trimmed"],
+)
+def test_models_checkpoints_and_metrics_are_flowers(tmp_path, base, options, nodes, arguments):
+    app = write_app(tmp_path / "app", base, options)
+
+    result = fl.flower.run(app, nodes=nodes, run_config={"data": {"noise": 0.3}}, **arguments)
+
+    assert_same(saved(Path.cwd()), expected := flowers(app, nodes, **{"data.noise": 0.3}))
+    np.testing.assert_allclose(result.model[0], expected["w"], atol=1e-5)
+    assert sum(score.payment for score in result.scores.values()) > 9_000
+    assert {"loss", "accuracy"} <= result.history[-1].keys()
+    assert ("masked" in arguments) == (result.committed.task.masking is not None)
+
+
+def test_flowers_defaults_hold_and_the_ledger_samples_the_strategys_share(tmp_path):
+    app = write_app(tmp_path / "app", options="fraction_train=0.9, fraction_evaluate=0")
+
+    result = fl.flower.run(app, nodes=10, run_config={"rounds": 1})
+
+    task = result.committed.task
+    assert (task.k, task.min_updates, task.aggregation.to_json()) == (9, 2, {"rule": "none"})
+    assert len(result.history[0]["trainers"]) == 9
+    assert "loss" not in result.history[0]
+
+
+def test_a_simulation_in_a_directory_continues_after_an_error_in_the_server_app(tmp_path, caplog):
+    check = 'np.save(f"checkpoint'
+    failing = [
+        (check, f"assert server_round < 2 or len(os.listdir()) > 1 or 'ours' not in os.getcwd()\n        {check}")
+    ]
+    app = write_app(tmp_path / "app", changes=failing)
+    with pytest.raises(AssertionError):
+        fl.flower.run(app, directory=tmp_path / "network")
+
+    result = fl.flower.run(write_app(app), directory=tmp_path / "network")
+
+    assert result.number == 4
+    assert_same(saved(Path.cwd()), flowers(app, 2))
+    assert "your app's Python files differ" in caplog.text
+
+
+def test_a_restarted_server_app_does_not_get_another_model_in_place_of_a_deleted_one(tmp_path):
+    app, kept = write_app(tmp_path / "app"), {"directory": tmp_path / "network", "horizon_rounds": 1}
+    fl.flower.run(app, **kept)
+    first = saved(Path.cwd())
+
+    fl.flower.run(app, **kept)
+
+    again = saved(Path.cwd())
+    assert_same(again, first, ["w", *(f"checkpoint-{number}" for number in (1, 2, 3, 4))])
+    assert list(again["b"]) == list(first["b"][3:])
+
+
+def test_a_server_app_that_ends_early_ends_the_job(tmp_path, caplog):
+    leaving = ("lambda number, arrays: ", "lambda number, arrays: 1 / (number - 2) and ")
+    outer = (
+        "def outer(grid, context):\n    try:\n        main(grid, context)\n    except ZeroDivisionError:\n        pass"
+    )
+
+    result = fl.flower.run(
+        write_app(tmp_path / "app", changes=[leaving, ("@server.main()", f"@server.main()\n{outer}")])
+    )
+
+    assert result.number == 2
+    assert "the ServerApp has ended after round 2" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ([('"num-examples": len(y), ', "")], "reply has no metric num-examples"),
+        ([('"steps": steps + 1, ', "")], "one ArrayRecord, with the same arrays as the model"),
+        ([("    np.savez(", "    FedAvg().start(grid, result.arrays)\n    np.savez(")], "calls `start` again"),
+    ],
+    ids=["count", "arrays", "twice"],
+)
+def test_what_shows_only_in_a_round_stops_the_job_with_its_cause(tmp_path, changes, message):
+    with pytest.raises(FlowerAppError, match=message):
+        fl.flower.run(write_app(tmp_path / "app", changes=changes), run_config={"rounds": 1})
+
+
+def test_two_losses_give_no_scores_until_one_is_named(tmp_path, caplog):
+    app = write_app(tmp_path / "app", changes=[('"eval_acc"', '"other_loss"')])
+
+    unscored = fl.flower.run(app, run_config={"rounds": 1})
+    scored = fl.flower.run(app, run_config={"rounds": 1}, loss="eval_loss")
+
+    assert "Name one with `--loss`, out of: eval_loss, other_loss" in caplog.text
+    assert "loss" not in unscored.history[0]
+    assert scored.history[0]["loss"] > 1  # The other one is a proportion.
+
+
+@pytest.mark.parametrize(("page", "rounds"), [("README.md", 5), ("docs/flower.md", 3)])
+def test_the_example_runs_as_the_manual_prints_it_and_stdout_has_only_the_result(page, rounds):
+    printed = re.search(r"^fabric-fl (run examples/.*)", (ROOT / page).read_text(), re.MULTILINE)[1]
+    Path("examples").symlink_to(ROOT / "examples")
+    command = [sys.executable, "-m", "fabric_fl.cli", *shlex.split(printed), "--format", "json"]
+
+    ran = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    assert ran.returncode == 0, ran.stderr
+    result = json.loads(ran.stdout)
+    assert result["model"] == rounds
+    assert result["history"][-1]["accuracy"] > 0.8
+    assert all(score["contribution"] > 0.3 and score["payment"] > 1_000 for score in result["scores"])
+    assert ran.stderr.count(f"[ROUND 1/{rounds}]") == 1
+    assert Path("final_model.npz").exists()

@@ -20,7 +20,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fl_device.errors import DeviceError
-from fl_device.rows import RecordShape, classify_row
+from fl_device.rows import RecordShape, ShiftedRows, classify_row
 from fl_device.textfile import BLANKS, Encoding, blanks_to_separator, encoding_of, encoding_warning, repair_torn_lines
 from fl_device.totals import Totals
 from fl_device.words import folded, heading, minus_first, without_zeros
@@ -292,7 +292,10 @@ def _is_number(word: str) -> bool:
 def _uneven_rows_warning(found: _ParsedTable, keep: npt.NDArray[np.bool_]) -> str | None:
     widths = {found.first + index: found.widths[index] for index in np.flatnonzero(keep).tolist()}
     odd = [width for some in found.shape.odd_widths(Counter(widths.values())) for width in some]
-    row = next((row for row, width in widths.items() if width in odd), None)
+    shifted = ShiftedRows(found.above[0])
+    for number in widths:
+        shifted.add(number, found.rows[number - found.first])
+    row = next((row for row, width in widths.items() if width in odd), None) or shifted.first_row()
     return None if row is None else f"row {row} has another number of cells than most: check that none has moved"
 
 

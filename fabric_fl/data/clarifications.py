@@ -16,6 +16,8 @@ HIDDEN_ROWS, REPEATED_ROWS, ROWS = "hidden-rows", "repeated-rows", "rows"
 STRUCK_ROWS, UNEVEN_ROWS, QUOTED_ROWS = "struck-rows", "uneven-rows", "quoted-rows"
 UNITS, SIGNS, LIMITS = "units", "signs", "limits"
 """Key suffixes of the questions about an unused column that may hold another column's units, signs, or < and >."""
+POSITIVE = "positive"
+"""Key suffix of the question whether amounts that the schema allows to be negative are all positive."""
 DAY_NUMBERS, PARTIAL_DATES = "day-numbers", "partial-dates"
 UNIT, PERCENT, CLOCK, FLAGS, ORDER = "unit", "percent", "clock", "flags", "order"
 SAME_PATIENTS = "same-patients"
@@ -70,6 +72,7 @@ _OF_COLUMN = {
         "credit": "numbers with a credit or a plus in {name} are negative",
         "ignore": "{name} is ignored",
     },
+    POSITIVE: {"yes": "all amounts in {name} count as positive"},
     LIMITS: {"missing": "numbers with < or > in {name} count as missing", "ignore": "{name} is ignored"},
     FLAGS: {"ignore": "H and L after a number in {name} are ignored"},
     ORDER: {

@@ -31,9 +31,10 @@ from fabric_fl.data.parsing.categories import words_of
 from fabric_fl.data.parsing.column_parser import DATES, DECIMAL, READINGS, ColumnParser
 from fabric_fl.data.parsing.format_choice import FormatChoice
 from fabric_fl.data.parsing.header import Header, HeaderFinder, distinct_names, header_variants, units_row, with_units
+from fabric_fl.data.parsing.numbers import is_number
 from fabric_fl.data.parsing.qualifiers import Qualifiers
 from fabric_fl.data.parsing.row_blocks import Numbers, RowSplitter
-from fabric_fl.data.parsing.units import conversions
+from fabric_fl.data.parsing.units import conversions, without_currency
 from fabric_fl.data.quality.column_report import ColumnReport
 from fabric_fl.data.quality.constant_outcome import constant_outcome_question
 from fabric_fl.data.quality.row_account import TOTALS, RowAccount
@@ -230,7 +231,8 @@ def numbered_rows(
     )
     width = len(layout.head[number])
     rows = enumerate(islice(layout.rows(), number + 1, None), layout.first + number + 1)
-    return layout, layout.head[number], ((place, [*row[:width], *[""] * (width - len(row))]) for place, row in rows)
+    fitted = ((place, [*map(without_currency, row[:width]), *[""] * (width - len(row))]) for place, row in rows)
+    return layout, layout.head[number], fitted
 
 
 def layouts_of(
@@ -372,7 +374,9 @@ class _RowReader:
         each_by_itself: bool,
     ) -> None:
         self._schema, self._options, self._layout, self._each_by_itself = schema, options, layout, each_by_itself
-        self._header_row = layout.head[number]
+        self._header_row, self._places = layout.head[number], header.places
+        self._finder = HeaderFinder(schema, options)
+        self._may_have_formats = layout.text is None and not layout.explicit
         rows = layout.rows()
         for _ in range(number + 1):
             next(rows)
@@ -421,7 +425,7 @@ class _RowReader:
         report = ColumnReport(self._schema, self._options, self._layout, places, findings, self._each_by_itself)
         possible = self._formats.possible
         values = {parser.column.name: report.final_values(parser, possible[parser.open][0]) for parser in self._parsers}
-        for question in self._qualifiers.questions():
+        for question in (*self._qualifiers.questions(), *self._qualifiers.positive_questions(values)):
             findings.ask(question)
         groups = None if self._schema.group is None else values.pop(self._schema.group.name)
         if not len(places):
@@ -472,10 +476,14 @@ class _RowReader:
         numbers = numbers[is_record]
         self._numbers.add(numbers)
         self._account.add_records(numbers)
+        if not self._layout.explicit:
+            self._account.sample(rows, is_record, numbers)
         if self._meaning is not None:
             typed = self._splitter.typed
             self._meaning.add(rows, is_record, numbers, None if typed is None else typed.hashes)
         for parser, cells, blocks in taken:
+            if parser.formats is not None and self._may_have_formats:
+                parser.formats.add(list(compress(cells, is_record)), numbers)
             for reading, block in blocks.items():
                 quoted = parser.at_fault(rows, cells, reading, block)
                 kept = list(compress(quoted, is_record)) if excluded else quoted
@@ -502,12 +510,31 @@ class _RowReader:
             for index in np.flatnonzero(is_sparse | repeats_name).tolist()
         }
         kinds = {index: kind for index, row in words.items() if (kind := classify_row(row, self._above))}
+        for index, row in words.items():
+            has_names = index not in kinds and sum(map(self._finder.is_name, {*row})) > 1
+            if has_names and self._check_header(int(numbers[index]), rows.row(index)):
+                kinds[index] = HEADERS
         sparse = {index: words[index] for index in np.flatnonzero(is_sparse).tolist()}
         totals = self._totals.among(rows, len(numbers), sparse, self._splitter.peek)
         kinds |= {index: TOTALS for index in totals if kinds.get(index) != HEADERS}
         for index in sorted(kinds):
             self._account.exclude(kinds[index], int(numbers[index]))
         return sorted(kinds)
+
+    def _check_header(self, number: int, row: Row) -> bool:
+        """Return whether a row is another header, and reject the table if its columns or units are not the first's."""
+        places = self._finder.read(row).places
+        if len(places) * 2 <= len(self._places) or any(
+            is_number(word_of(cell)) for cell in row if cell not in self._header_row
+        ):
+            return False
+        if changed := [name for name, place in self._places.items() if places.get(name) != place]:
+            text = (
+                f"row {number} is another header, in which the place or unit of {' and '.join(changed)} differs: give "
+                "all parts of the file the same columns, in the same order"
+            )
+            self._findings.problems.append(Problem(text))
+        return True
 
 
 def _normalise_cells_as_headers(row: Row) -> list[str]:

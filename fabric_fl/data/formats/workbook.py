@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zipfile
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 from pathlib import Path
@@ -15,7 +15,7 @@ from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, Skipped
 from fabric_fl.data.formats.workbook_styles import Appearance, TooLargeError, appearances
 from fabric_fl.data.parsing.header import header_row
-from fabric_fl.data.parsing.units import Quantity
+from fabric_fl.data.parsing.units import Quantity, is_common_unit
 
 if TYPE_CHECKING:
     import python_calamine as calamine
@@ -129,10 +129,13 @@ class _Sheet:
     def _displayed_rows(self) -> Iterator[Row]:
         """Return the sheet's rows with units from number formats, merged cells filled and excluded rows emptied."""
         rows = self._raw_rows()
+        counts = Counter(column for column, _ in self._seen.units)
         units = [
             (column - self._left, _Quantities(unit), frozenset(indices))
             for (column, unit), indices in self._seen.units.items()
             if 0 <= column - self._left < self._sheet.width
+            # An unknown currency sign says something only beside another one.
+            and (unit == "%" or is_common_unit(unit) or counts[column] > 1)
         ]
         if units:
             rows = _with_units(rows, units)

@@ -10,6 +10,7 @@ import io
 import posixpath
 import re
 import struct
+import unicodedata
 import zipfile
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -19,7 +20,7 @@ from pathlib import Path
 from typing import IO
 from xml.parsers import expat
 
-from fabric_fl.data.parsing.currencies import is_currency
+from fabric_fl.data.parsing.currencies import split_currency
 from fabric_fl.data.parsing.units import is_common_unit
 
 MAX_XML = 1 << 30  # bytes of a sheet when unpacked
@@ -46,6 +47,7 @@ _LAYOUT_TAG = re.compile(rb"<(col|mergeCell|row(?=[^>]*(?:hidden=.[1t]|ht=.0[\"'
 _ATTRIBUTE = re.compile(r"(\w+)=[\"']([^\"']*)")
 _REFERENCE = re.compile(r"\$?([A-Z]{1,3})\$?([0-9]{1,7})")
 _LITERAL = re.compile(r'"([^"]*)"|\\(.)|\[[^\]]*\]|[_*].')
+_CURRENCY_TAG = re.compile(r"\[\$([^\]-]+)")  # [$€-407] has a currency and a locale, [$-407] only a locale.
 _AFTER_NUMBER = re.compile(r"[-0-9.,' \u00a0\u202f]+([^0-9]{1,20})")
 
 # records of .xls files, as Microsoft's specification [MS-XLS] numbers them
@@ -114,21 +116,24 @@ def appearances(path: Path, most_cells: int) -> dict[str, Appearance]:
 
 @lru_cache(1024)
 def unit_of_format(code: str) -> str | None:
-    """Return the unit that a number format shows: % for 0.0%, kg for 0.0 "kg"; None if it shows none."""
+    """Return the unit that a number format shows: % for 0.0%, kg for 0.0 "kg", $ for $0; otherwise None."""
     first = code.partition(";")[0]
     if "%" in _LITERAL.sub("", first):
         return "%"
-    return _shown_unit("".join(quoted + escaped for quoted, escaped in _LITERAL.findall(first)))
+    if tag := _CURRENCY_TAG.search(first):
+        return tag[1].strip()
+    signs = (char for char in _LITERAL.sub("", first) if unicodedata.category(char) == "Sc")
+    return _shown_unit("".join((*(quoted + escaped for quoted, escaped in _LITERAL.findall(first)), *signs)))
 
 
 @lru_cache(1024)
 def _shown_unit(text: str) -> str | None:
-    """Return the text that a spreadsheet's number format shows after a number if it is a unit, such as "kg"; else None.
+    """Return the text that a number format shows beside a number if it is a unit, such as "kg"; else None.
 
-    Currencies and the texts %, K and M do not count as units.
+    The texts %, K and M do not count as units.
     """
     unit = text.strip()
-    return unit if is_common_unit(unit) and unit.upper() not in ("%", "K", "M") and not is_currency(unit) else None
+    return unit if is_common_unit(unit) and unit.upper() not in ("%", "K", "M") else None
 
 
 def _parse_xml(
@@ -335,7 +340,8 @@ class _OdsDocument:
         """Handle a cell's start tag: record whether the cell is struck out, a percentage, or merged across rows."""
         self._columns = _repeated_range(self._columns.stop, attributes.get("table:number-columns-repeated", "1"))
         kind = attributes.get("office:value-type")
-        self._is_number = kind == "float"
+        currency = attributes.get("office:currency")
+        self._is_number = kind in ("float", "currency") and not currency
         if kind is None:
             return
         self._width = self._columns.stop
@@ -344,15 +350,17 @@ class _OdsDocument:
             not style and any(self._columns[0] in some for some in self._struck_columns)
         ):
             self._struck.append(self._columns)
-        if kind == "percentage":
-            self._units.append((self._columns, "%"))
+        if kind == "percentage" or currency:
+            self._units.append((self._columns, currency or "%"))
         if spanned := attributes.get("table:number-rows-spanned"):
             self._sheet.merged.append((_repeated_range(self._rows.start, spanned), self._columns.start))
 
     def text(self, shown: str) -> None:
-        """Handle a cell's displayed text: record the unit that follows its number, if there is one."""
-        is_plain = not self._is_number or shown[-1:].isdigit()
-        if not is_plain and (match := _AFTER_NUMBER.fullmatch(shown)) and (unit := _shown_unit(match[1])):
+        """Handle a cell's displayed text: record the unit or currency beside its number, if there is one."""
+        if not self._is_number or (shown[:1].isdigit() and shown[-1].isdigit()):
+            return
+        match = _AFTER_NUMBER.fullmatch(shown)
+        if unit := (match and _shown_unit(match[1])) or split_currency(shown.casefold())[1].upper():
             self._units.append((self._columns, unit))
 
     def end(self, name: str) -> None:

@@ -20,11 +20,13 @@ from fabric_fl.data.formats.source import Columns, Row, RowBlock, TypedCells
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import WordCells, missing_words
+from fabric_fl.data.parsing.currencies import is_currency
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST, DateCells
 from fabric_fl.data.parsing.header import SINCE, UNTIL, VALUE, Place
 from fabric_fl.data.parsing.numbers import MARKS, POINT, FirstPass, NumberCells
 from fabric_fl.data.parsing.qualifiers import with_signs, without_limits
 from fabric_fl.data.parsing.units import is_common_unit
+from fabric_fl.data.quality.mixed_formats import MixedFormats
 from fabric_fl.data.quality.outliers import atypical, code_questions, unit_question
 from fabric_fl.data.quality.rounding_loss import RoundingLoss
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
@@ -122,6 +124,7 @@ class ColumnParser:
         self._said = said = options.word_codes(column.name, column.answers)
         words = missing_words(column, missing)
         self.numbers: NumberCells | None = None
+        self.formats: MixedFormats | None = None
         self._seen: list[FirstPass] = []
         self._looked_up: list[Integers] = []
         self._dates: DateCells | None = None
@@ -129,6 +132,8 @@ class ColumnParser:
         self.open = NOTHING  # The kind of ambiguity that affects this column: a key of `READINGS`.
         if isinstance(column, Number) and (place is None or VALUE in place.positions):
             self.numbers, self.open = NumberCells(column, words, self._unit, self._answers), DECIMAL
+            if UNITS not in self._qualifiers and UNIT not in self._answers:
+                self.formats = MixedFormats(column.name, self.numbers, self._unit)
         elif isinstance(column, Number) and place is not None:
             ends = (place.positions.get(role) for role in (SINCE, UNTIL))
             headers = [None if position is None else " ".join(str(header[position]).split()) for position in ends]
@@ -247,6 +252,8 @@ class ColumnParser:
         numbers, is_confirmed = self.numbers, UNIT in self._answers
         yield numbers.percent_question()
         unknown = None if is_confirmed else self._unknown_unit(self.column, numbers, self.place)
+        if self.formats is not None:
+            unknown = unknown or self.formats.question()
         yield unknown
         if values is None:
             return
@@ -270,6 +277,9 @@ class ColumnParser:
         """
         units = numbers.units - ({""} if self._unit or not numbers.is_converted else set())
         unknown = sorted(unit for unit in units if not numbers.can_convert(unit))
+        if len(units) == 1 and UNITS not in self._qualifiers and not is_currency(column.unit or ""):
+            # One currency in the formats does not contradict a unit such as "dollars" or "EUR/month".
+            unknown = [unit for unit in unknown if not is_currency(unit)]
         common = [unit for unit in unknown if is_common_unit(unit)]
         if place.other_unit is not None:
             cause, is_certain = f"the header names {place.other_unit.text}", place.other_unit.is_certain

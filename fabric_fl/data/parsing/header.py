@@ -103,6 +103,10 @@ class HeaderFinder:
         """Record that a header supplies `column` in `unit`. `role` is `VALUE`, or a duration's `SINCE` or `UNTIL`."""
         self._names.setdefault(heading(header), {})[column, role] = unit
 
+    def is_name(self, word: str) -> bool:
+        """Return whether a cell's text, normalised by `heading`, is a header of one of the schema's columns."""
+        return word in self._names
+
     def read(self, row: Row) -> Header:
         """Match a candidate header row to the schema, and return the positions of the columns that it names."""
         positions_of: dict[str, dict[str, list[int]]] = {}

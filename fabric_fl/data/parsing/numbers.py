@@ -18,8 +18,16 @@ import numpy.typing as npt
 
 from fabric_fl.data.clarifications import CLOCK, FLAGS, PERCENT, Question
 from fabric_fl.data.formats.source import TypedCells
-from fabric_fl.data.parsing.currencies import can_be_same, split_currency
-from fabric_fl.data.parsing.units import SECONDS, Conversion, Quantity, conversions, find_unit, unit_key
+from fabric_fl.data.parsing.currencies import can_be_same, is_currency, split_currency
+from fabric_fl.data.parsing.units import (
+    SECONDS,
+    Conversion,
+    Quantity,
+    conversions,
+    find_unit,
+    unit_key,
+    without_currency,
+)
 from fabric_fl.data.schema import Number
 from fabric_fl.data.values import Block, Integers, Mask, smallest_type
 from fabric_fl.data.words import folded, minus_first, with_ascii_digits, word_of
@@ -173,12 +181,13 @@ class NumberCells:
     def with_units(self, cells: Sequence[object], units: Sequence[object]) -> list[object]:
         """Pair each numeric cell with its unit from a separate column, as a `Quantity`.
 
-        Empty cells, and cells whose unit is the one already assumed for the column, are returned unchanged.
+        Empty cells, and cells whose unit is the one already assumed for the column, are returned unchanged. The
+        column overrides a currency in a cell's format, which is often the same for all cells.
         """
         words = {unit: word_of(unit) for unit in set(units)}
         own = {unit for unit, word in words.items() if self._conversion(word) == (self._zero, self._factor)}
         self.units.update(words[unit] for unit in own)
-        pairs = zip(cells, units, strict=True)
+        pairs = zip(map(without_currency, cells), units, strict=True)
         return [cell if unit in own or cell == "" else Quantity(cell, words[unit]) for cell, unit in pairs]
 
     @property
@@ -190,6 +199,11 @@ class NumberCells:
     def is_converted(self) -> bool:
         """Whether any cell so far needed another conversion than bare numbers do, as "154 lb" does among kilograms."""
         return any(each not in (None, (self._zero, self._factor)) for each in self._conversions.values())
+
+    def is_changed_by_format(self, unit: str) -> bool:
+        """Return whether a workbook's stored number gives another value if its format shows this unit."""
+        zero, factor = self._conversion_of_unit(unit)
+        return (zero, factor * (100 if unit == "%" else 1)) != (self._zero, self._factor)
 
     def can_convert(self, unit: str) -> bool:
         """Return whether numbers with this unit can be converted to the column's unit."""
@@ -210,7 +224,10 @@ class NumberCells:
 
         An unknown unit gets the conversion of bare numbers; the reader later asks the owner about it.
         """
-        self.units.add(unit)
+        if self._column.unit is None and is_currency(unit):
+            self._note_currency(unit)
+        else:
+            self.units.add(unit)
         return self._conversion(unit) or (self._percent_conversion() if unit == "%" else (self._zero, self._factor))
 
     def _percent_conversion(self) -> Conversion:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
 
-from fabric_fl.data.clarifications import LIMITS, SIGNS, UNITS, Question
+from fabric_fl.data.clarifications import LIMITS, POSITIVE, SIGNS, UNITS, Question
 from fabric_fl.data.formats.source import Row, RowBlock, TypedCells
 from fabric_fl.data.parsing.currencies import is_currency, split_currency
 from fabric_fl.data.parsing.header import VALUE, Header, distinct_names, unit_columns
@@ -15,6 +15,7 @@ from fabric_fl.data.parsing.header_units import is_unit
 from fabric_fl.data.parsing.numbers import is_number
 from fabric_fl.data.parsing.units import Quantity, conversions, find_unit, without_unit
 from fabric_fl.data.schema import Number, Schema
+from fabric_fl.data.values import Integers, missing_in
 from fabric_fl.data.words import NOTHING, heading, word_of
 
 _PAIRS = "debit credit, dr cr, dbit crdt, db cr, soll haben, débit crédit, af bij, 借 贷, d c, s h, - +"
@@ -24,6 +25,7 @@ _NEGATIVE = {"debit": {debit for debit, _ in _SIDES}, "credit": {credit for _, c
 _BOUNDS = frozenset(("<", ">", "<=", ">=", "≤", "≥"))
 _SIGNS = _BOUNDS.union(*_SIDES)
 _MAX_DISTINCT = 40  # A column with more distinct cells than this is no qualifier.
+_MIN_POSITIVE = 20  # Fewer amounts can all be positive by chance.
 
 
 class Qualifiers:
@@ -58,6 +60,9 @@ class Qualifiers:
             if len(word) > 1 and is_unit(word) and not is_currency(heading(word))
         }
         self._cells: dict[int, set[object]] = {position: set() for position in sorted(watched)}
+        self._signed = [column for column, _ in self._read.values() if _is_signed_amount(column)]
+        # The texts of each unused column that has had no more than two so far.
+        self._pairs: dict[int, set[str]] = {position: set() for position in header.unused if self._signed}
 
     def applied(self, name: str) -> dict[str, tuple[int, str]]:
         """Return the other columns that the table's owner has confirmed as saying how to read the numbers in `name`.
@@ -78,13 +83,12 @@ class Qualifiers:
 
         Rows at the indices `excluded` are skipped. Most columns are ruled out after the first block.
         """
+        for position, words in [*self._pairs.items()]:
+            words.update({*map(word_of, _distinct_cells(rows, position, excluded))} - (NOTHING - {"-"}))
+            if len(words - {""}) > 2:
+                del self._pairs[position]
         for position, seen in [*self._cells.items()]:
-            cells = rows.column(position)
-            if excluded:
-                skipped = {*excluded}
-                cells = [cell for index, cell in enumerate(cells) if index not in skipped]
-            with suppress(TypeError):  # A DataFrame may hold lists.
-                seen.update(cells.different() if isinstance(cells, TypedCells) else cells)
+            seen.update(_distinct_cells(rows, position, excluded))
             if len(seen) > _MAX_DISTINCT or not self._may_qualify({*map(word_of, seen)} - NOTHING - {"", "="}):
                 del self._cells[position]
 
@@ -117,6 +121,35 @@ class Qualifiers:
                     text = f"The column {header} is not read, and has {what}. Do they apply to {names}?"
                     yield Question.of(f"{header}:{kind}", text, assumed="ignore")
                     break
+
+    def positive_questions(self, values: Mapping[str, Integers]) -> Iterator[Question]:
+        """Yield a question for each amount that may be negative but never is, while an unused column has two values.
+
+        That column may hold the signs, in words that `questions` does not know. One value may be an empty cell.
+        """
+        pairs = [
+            position
+            for position, words in self._pairs.items()
+            if 2 in (len(words), len(words - {""})) and not any(map(is_currency, words))
+        ]
+        for column in self._signed:
+            amounts, key = values[column.name], f"{column.name}:{POSITIVE}"
+            if not pairs or key in self._answers or self._has_known_signs(column):
+                continue
+            if (amounts > 0).sum() >= _MIN_POSITIVE and not ((amounts < 0) & (amounts != missing_in(amounts))).any():
+                text = (
+                    f"{column.name} may be negative, but never is. These columns are not read, and have two values "
+                    f"each: {', '.join(self._names[position] for position in pairs)}. If one of them says which "
+                    "amounts are negative, give these a minus in your file. Are all amounts positive?"
+                )
+                yield Question.of(key, text, assumed="yes")
+
+    def _has_known_signs(self, column: Number) -> bool:
+        return any(
+            _are_signs({*map(word_of, cells)} - {""}, column)
+            and any(self._read[at][0] is column for at in self._qualified_positions(position, SIGNS))
+            for position, cells in self._cells.items()
+        )
 
     def _qualified_positions(self, position: int, kind: str) -> list[int]:
         """Return the positions of the numeric columns to which a column of units, signs or comparisons would apply.
@@ -160,6 +193,22 @@ def without_limits(cells: Sequence[object], comparisons: Sequence[object]) -> li
     """
     bounds = {each for each in set(comparisons) if word_of(each) in _BOUNDS}
     return ["" if each in bounds else cell for cell, each in zip(cells, comparisons, strict=True)]
+
+
+def _distinct_cells(rows: RowBlock, position: int, excluded: Sequence[int]) -> set[object]:
+    cells = rows.column(position)
+    if excluded:
+        skipped = {*excluded}
+        cells = [cell for index, cell in enumerate(cells) if index not in skipped]
+    with suppress(TypeError):  # A DataFrame may hold lists.
+        return {*(cells.different() if isinstance(cells, TypedCells) else cells)}
+    return set()
+
+
+def _is_signed_amount(column: Number) -> bool:
+    """Return whether negative values are to be expected: in money, or in a range that lies evenly around 0."""
+    low, high = column.bounds
+    return low < 0 and (is_currency(column.unit) if column.unit else low <= -high)
 
 
 def _make_negative(cell: object) -> object:

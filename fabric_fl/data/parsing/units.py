@@ -79,6 +79,11 @@ class Quantity(NamedTuple):
         return f"{number}{'' if self.unit == '%' else ' '}{self.unit}"
 
 
+def without_currency(cell: object) -> object:
+    """Return the number in a cell whose format shows a currency, and any other cell as it is."""
+    return cell.number if isinstance(cell, Quantity) and is_currency(cell.unit) else cell
+
+
 @lru_cache(4096)
 def unit_key(text: str) -> str:
     """Return the same text for all spellings of a unit: "months" for "Monate" and "mois"."""

@@ -60,6 +60,7 @@ class ColumnReport:
         for question in parser.questions(values if can_check_distribution else None):
             findings.ask(question, parser.column.name)
         findings.doubts += filter(None, [parser.doubt(values) if can_check_distribution else None])
+        findings.doubts += filter(None, [parser.formats.doubt() if parser.formats else None])
         self._require_calculated(parser, values)
         return values
 

@@ -9,10 +9,11 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.clarifications import QUOTED_ROWS, UNEVEN_ROWS, Question
-from fabric_fl.data.formats.source import Labels, Multiline, Row
+from fabric_fl.data.formats.source import Labels, Multiline, Row, RowBlock, TypedCells
 from fabric_fl.data.read_report import Findings
+from fabric_fl.data.values import Mask
 from fabric_fl.data.words import word_of
-from fl_device.rows import EMPTY, HEADERS, NOTES, RecordShape
+from fl_device.rows import EMPTY, HEADERS, NOTES, RecordShape, ShiftedRows
 
 TOTALS, MERGED, TITLES = "rows of totals", "rows that only continue merged cells", "rows above the header"
 _SINGULAR = {
@@ -24,6 +25,7 @@ _SINGULAR = {
     TITLES: "row above the header",
 }
 _MAX_LISTED = 5  # A message lists this many rows of one kind.
+_SAMPLED = 100  # From each block, this many whole records and as many that end early are compared.
 
 
 class _Rows:
@@ -57,6 +59,7 @@ class RowAccount:
     def __init__(self, above: Sequence[Row], first: int, records: Sequence[Row], answers: Mapping[str, str]) -> None:
         *titles, header = above
         self._shape, self._width, self._answers = RecordShape(header, records), len(header), answers
+        self._shifted = ShiftedRows(header)
         self._excluded: dict[str, _Rows] = defaultdict(_Rows)
         self._widths: dict[int, _Rows] = defaultdict(_Rows)  # Of the records that are not as wide as the header.
         # Rows as wide as the header; rows that stray quotes have joined; rows above the header that look like records.
@@ -107,6 +110,16 @@ class RowAccount:
         self._regular.first += regular[: _MAX_LISTED - len(self._regular.first)].tolist()
         self._regular.count += len(regular)
 
+    def sample(self, rows: RowBlock, is_record: Mask, numbers: npt.NDArray[np.int64]) -> None:
+        """Keep some of a block's records, to find rows that lack a column. `numbers` are the records' row numbers."""
+        last = rows.column(self._shifted.width - 1)
+        is_empty = last.are_in([""]) if isinstance(last, TypedCells) else np.array([cell == "" for cell in last])
+        indices = np.flatnonzero(is_record)
+        for ends_early in (True, False) if self._shifted.needs_whole_rows else (True,):
+            chosen = np.flatnonzero(is_empty[indices] == ends_early)
+            for at in chosen[:: len(chosen) // _SAMPLED + 1].tolist():
+                self._shifted.add(int(numbers[at]), rows.row(int(indices[at])))
+
     def report(self, findings: Findings) -> None:
         """Add notes and questions to `findings` about rows that were skipped, joined, misplaced or of another width."""
         if self._joined.count and QUOTED_ROWS not in self._answers:
@@ -134,6 +147,12 @@ class RowAccount:
             text = (
                 f"Most rows have {usual} cells, but there are {where}. A separator within a number or a text moves the "
                 "later values into other columns: correct such rows in your file. Are all values in their columns?"
+            )
+            findings.ask(Question.of(UNEVEN_ROWS, text, assumed="correct"))
+        elif not short and (number := self._shifted.first_row()):
+            text = (
+                f"Row {number} and others end early, and their values resemble those of later columns. If a part of "
+                "your file lacks a column, add empty cells there. Are all values in their columns?"
             )
             findings.ask(Question.of(UNEVEN_ROWS, text, assumed="correct"))
         if short:

@@ -117,6 +117,64 @@ def test_omitted_empty_cells_at_the_end_of_rows_cause_no_warning(tmp_path):
     assert read_table(saved(tmp_path, [*lines, "Total,435,,,,,"]), SCHEMA).doubts == ()
 
 
+def measured(count):
+    draw = random.Random(1)
+    return [
+        [at % 2, draw.randint(0, 9), draw.randint(5, 30), draw.choice("AB"), draw.randint(20, 60)]
+        for at in range(count)
+    ]
+
+
+def as_lines(rows):
+    return [",".join(map(str, row)) for row in rows]
+
+
+@pytest.mark.parametrize("ending", [[], [""]])
+@pytest.mark.parametrize("count", [100, 3000])
+def test_an_appended_export_that_lacks_a_column_is_asked_about(tmp_path, ending, count):
+    header, rows = ["sick", "visits", "drugs", "age"], [[*row[:3], row[4]] for row in measured(count)]
+    first = count * 6 // 10
+    path = saved(tmp_path, as_lines([header, *rows[:first], *([*row[:2], row[3], *ending] for row in rows[first:])]))
+
+    (question,) = read_table(path, SCHEMA).questions
+
+    assert question.text.startswith(f"Row {first + 2} and others end early")
+    assert read_table(path, SCHEMA, ReadingOptions(answers={"uneven-rows": "correct"})).doubts == ()
+
+
+def test_rows_whose_last_value_is_missing_for_a_reason_are_not_asked_about(tmp_path):
+    rows = [row if row[3] == "A" else row[:4] for row in measured(100)]
+    assert (
+        read_table(saved(tmp_path, as_lines([["sick", "visits", "drugs", "ward", "age"], *rows])), SCHEMA).doubts == ()
+    )
+
+
+@pytest.mark.parametrize("missing", [(), ("sick", "visits", "drugs")])
+@pytest.mark.parametrize(
+    ("second", "changed"),
+    [("sick,drugs,visits", "visits and drugs"), ("Sick,Drugs,", "visits and drugs"), ("sick,visits,pills", "drugs")],
+)
+def test_a_second_header_with_other_columns_is_rejected(tmp_path, missing, second, changed):
+    lines = as_lines(row[:3] for row in measured(20))
+    path = saved(tmp_path, ["sick,visits,drugs", *lines[:10], second, *lines[10:]])
+
+    (problem,) = examine(path, SCHEMA, ReadingOptions(missing=missing)).problems
+
+    assert problem.text.startswith(f"row 12 is another header, in which the place or unit of {changed} differs")
+
+
+def test_a_second_header_may_differ_in_columns_that_are_not_read_but_not_in_a_unit(tmp_path):
+    schema = schema_with(number("load", "unit: kg, units: {lb: '0.45'}"), number("visits"))
+    first = ["sick,visits,load (kg),note", "1,2,70,a"]
+
+    assert column_of(saved(tmp_path, [*first, "sick,visits,load (kg),remark", "0,3,80,b"]), schema, "load") == [
+        "70",
+        "80",
+    ]
+    with pytest.raises(TableError, match="the place or unit of load differs"):
+        read_table(saved(tmp_path, [*first, "sick,visits,load (lb),note", "0,3,180,b"]), schema)
+
+
 def test_rows_above_the_header_are_counted_and_records_among_them_are_named(tmp_path):
     header, *rows = remarks()
     table = read_table(saved(tmp_path, ["Export of May", "", header, *rows]), SCHEMA)

@@ -106,6 +106,39 @@ def test_a_column_of_signs_applies_to_every_form_of_a_number(table, cell, unit, 
     assert column_of(path, schema, "amount", answers={"side:signs": "debit"}) == [value, "7.50"]
 
 
+@pytest.mark.parametrize("words", [("D", "K"), ("Withdrawal", "Deposit"), ("40", "50"), ("x", "")])
+def test_amounts_that_are_never_negative_are_asked_about_if_a_column_has_two_values(table, words):
+    path = table("amount|id|type", *(f"{at + 1}|{at}|{words[at > 420]}" for at in range(450)))
+
+    (question,) = read_table(path, money()).questions
+
+    assert (question.key, question.assumed) == ("amount:positive", "yes")
+    assert "two values each: type." in question.text
+    assert open_questions(path, money("")) == {"amount:positive": "yes"}
+    assert open_questions(path, money(), answers={"amount:positive": "yes"}) == {}
+
+
+@pytest.mark.parametrize(
+    ("schema", "first", "count", "words"),
+    [
+        (money(), -1, 40, "mf"),
+        (money(), 1, 40, "xyz"),
+        (money(), 1, 10, "mf"),
+        (money("unit: °C"), 1, 40, "mf"),
+        (schema_with(number("amount", "unit: EUR")), 1, 40, "mf"),
+    ],
+)
+def test_a_column_with_few_values_is_no_sign_unless_negative_amounts_are_lacking(table, schema, first, count, words):
+    path = table("amount|kind", *(f"{first + at}|{words[at % len(words)]}" for at in range(count)))
+    assert open_questions(path, schema) == {}
+
+
+def test_known_words_for_signs_get_only_the_question_that_can_apply_them(table):
+    path = table("amount|side", *(f"{at + 1}|{('debit', 'credit')[at % 2]}" for at in range(40)))
+    assert open_questions(path, money()) == {"side:signs": "ignore"}
+    assert open_questions(path, money(), answers={"side:signs": "ignore"}) == {}
+
+
 def test_a_code_for_no_value_gets_no_sign(table):
     path = table("amount|side", "999|debit", "7|credit")
     schema = schema_with("name: amount, kind: number, low: -5000, high: 500")

@@ -152,12 +152,116 @@ def test_rows_are_found_hidden_in_xml_that_numbers_no_cells(tmp_path):
         (r"0\%", None),
         ('0.0 "kg"', "kg"),
         (r"0\ \l\b", "lb"),
-        ('0 "€"', None),
+        ('0 "€"', "€"),
+        ("#,##0.00 [$€-407];[Red]-#,##0.00", "€"),
+        ("[$SEK] 0", "SEK"),
+        ("$#,##0_);($#,##0)", "$"),
+        ('_("$"* #,##0.00_)', "$"),
+        ("#,##0.00_€", None),
+        ("[$-409]0.00", None),
         ("0", None),
     ],
 )
 def test_a_number_format_shows_a_unit(code, unit):
     assert unit_of_format(code) == unit
+
+
+def formatted_xlsx(path, rows):
+    with xlsxwriter.Workbook(path) as written:
+        sheet = written.add_worksheet()
+        for index, row in enumerate(rows):
+            for column, cell in enumerate(row):
+                value, code = cell if isinstance(cell, tuple) else (cell, "General")
+                sheet.write(index, column, value, written.add_format({"num_format": code}))
+    return path
+
+
+def formatted_xls(path, rows):
+    written = xlwt.Workbook()
+    sheet = written.add_sheet("S")
+    for index, row in enumerate(rows):
+        for column, cell in enumerate(row):
+            value, code = cell if isinstance(cell, tuple) else (cell, "General")
+            sheet.write(index, column, value, xlwt.easyxf(num_format_str=code))
+    written.save(str(path))
+
+
+def formatted_ods(path, rows):
+    def cell(given):
+        if isinstance(given, str):
+            return f'<table:table-cell office:value-type="string"><text:p>{given}</text:p></table:table-cell>'
+        currency = {EUROS: "EUR", CROWNS: "SEK"}[given[1]]
+        return (
+            f'<table:table-cell office:value-type="currency" office:currency="{currency}" office:value="{given[0]}"/>'
+        )
+
+    write_ods(path, "".join(f"<table:table-row>{''.join(map(cell, row))}</table:table-row>" for row in rows))
+
+
+def with_formats(folder, header, *cells):
+    """Write a workbook with one column of cells, each a value or a pair of value and number format."""
+    return formatted_xlsx(folder / "table.xlsx", with_outcome([header], [[cell] for cell in cells]))
+
+
+EUROS, CROWNS = "0 [$€-407]", "0 [$SEK]"
+MONEY = schema_with(number("amount", "unit: EUR, units: {SEK: '0.1'}"))
+
+
+@pytest.mark.parametrize("write", [formatted_xlsx, formatted_xls, formatted_ods])
+def test_a_currency_in_a_number_format_is_converted_or_asked_about(tmp_path, write):
+    path = tmp_path / f"table.{write.__name__.partition('_')[2]}"
+    write(path, with_outcome(["amount"], [[(70, EUROS)], [(500, CROWNS)]]))
+
+    assert (column_of(path, MONEY, "amount"), read_table(path, MONEY).doubts) == (["70", "50"], ())
+    for unit in ("unit: EUR", ""):
+        assert open_questions(path, schema_with(number("amount", unit))) == {"amount:unit": ""}
+
+
+@pytest.mark.parametrize(
+    ("code", "unit", "questions"),
+    [
+        (EUROS, "unit: EUR", {}),
+        (EUROS, "", {}),
+        ("$0", "unit: dollars", {}),
+        ("0 [$lei-418]", "unit: RON", {}),
+        (CROWNS, "unit: EUR", {"amount:unit": "same"}),
+    ],
+)
+def test_one_currency_in_all_formats_is_asked_about_only_if_it_is_another(tmp_path, code, unit, questions):
+    path, schema = with_formats(tmp_path, "amount", (70, code), (500, code)), schema_with(number("amount", unit))
+    assert (column_of(path, schema, "amount"), open_questions(path, schema)) == (["70", "500"], questions)
+
+
+def test_a_format_that_contradicts_the_header_causes_a_warning(tmp_path):
+    (doubt,) = read_table(with_formats(tmp_path, "amount (SEK)", (70, EUROS), (500, EUROS)), MONEY).doubts
+    assert "the cells' format shows €" in doubt
+
+
+def test_a_column_of_currencies_overrides_the_format(tmp_path):
+    rows = with_outcome(["amount", "ccy"], [[(70, EUROS), "EUR"], [(500, EUROS), "SEK"]])
+    path = formatted_xlsx(tmp_path / "table.xlsx", rows)
+    assert column_of(path, MONEY, "amount", answers={"ccy:units": "convert"}) == ["70", "50"]
+
+
+@pytest.mark.parametrize(
+    ("header", "column", "cells", "is_asked"),
+    [
+        ("x", 'unit: "%", decimals: 2', [(0.46, "0%"), 0.07], True),
+        ("x (%)", 'unit: "%", decimals: 2', [(0.46, "0%"), 0.07], True),
+        ("x", "unit: EUR, units: {SEK: '0.1'}", [(500, CROWNS), 70], True),
+        ("x (EUR)", "unit: EUR, units: {SEK: '0.1'}", [(500, CROWNS), 70], False),
+        ("x", "unit: EUR", [(500, EUROS), 70], False),
+        ("x", 'unit: "%", missing: ["-9"]', [(0.46, "0%"), 0, -9, ""], False),
+    ],
+)
+def test_bare_numbers_are_asked_about_if_the_others_format_changes_their_value(
+    tmp_path, header, column, cells, is_asked
+):
+    path, schema = with_formats(tmp_path, header, *cells), schema_with(number("x", column))
+
+    assert open_questions(path, schema) == ({"x:unit": "same"} if is_asked else {})
+    assert is_asked == any("as in row 3" in doubt for doubt in read_table(path, schema).doubts)
+    assert open_questions(path, schema, answers={"x:unit": "same"}) == {}
 
 
 def test_per_cent_in_a_column_without_that_unit_follows_the_range_or_is_asked(tmp_path):

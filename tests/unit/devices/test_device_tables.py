@@ -154,6 +154,12 @@ def test_device_and_sdk_distinguish_totals_from_an_operator_named_max(
     assert len(Table(path, columns_of(data))) == len(OwnTable(path).examples(data)[0]) == 20 + records
 
 
+def test_a_device_names_many_rows_that_lack_a_column(tmp_path: Path) -> None:
+    whole, short = "5,60,no,steel,yes,1,4\n" * 20, "5,60,no,steel,yes,4\n" * 20
+    table = Table(written(tmp_path, f"force,oil,alarm,tool,hardened,wear,shift\n{whole}{short}"), columns_of(DATA))
+    assert str(table.note).startswith("row 22 has another number of cells")
+
+
 def test_a_device_names_rows_that_are_split_wrongly(tmp_path: Path) -> None:
     header, row = "force,oil,alarm,tool,hardened,wear,remark\n", "5,60,no,steel,yes,1,"
     swallowed = f'{header}{row}\n{row}"loud\n{row}\n{row}\n'

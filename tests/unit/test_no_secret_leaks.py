@@ -45,7 +45,9 @@ from hlf.identity import SigningIdentity
 
 SECRET_NAMES = re.compile(r"password|passphrase|secret|token|private_key_pem|client_key|registrar")
 MAYBE = re.compile(r"key|private|client")  # a secret where it is given as bytes
-LEFT_OUT = re.compile(r"\.flower\.|tff|take_part|__main__|pytest_plugin|hlf\.ledger|policydsl|\.ca\.attributes|network\.fabric")
+LEFT_OUT = re.compile(
+    r"\.flower\.|tff|take_part|__main__|pytest_plugin|hlf\.ledger|policydsl|\.ca\.attributes|network\.fabric"
+)
 """TensorFlow, PyTorch; keys of the state; and what writes files with secrets, which test_network_secrets.py reads."""
 
 ORG = Organization.create("org1", "Org1MSP")

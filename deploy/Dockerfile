@@ -7,6 +7,7 @@ COPY pyproject.toml uv.lock README.md LICENSE ./
 COPY chaincode chaincode
 COPY device device
 COPY docs docs
+COPY examples examples
 COPY fabric_fl fabric_fl
 COPY hlf hlf
 COPY deploy/wheel_files.py deploy/wheel_files.py

@@ -1,4 +1,4 @@
-"""Add the files that only the wheel has: the manual, Prometheus's files, and stubs for what editors cannot see.
+"""Add the files that only the wheel has: the manual, project templates, Prometheus's files, and stubs for editors.
 
 The stubs have the earlier paths of modules, which each package's `_moved.py` lists, and the fields of `create_task`.
 """
@@ -34,6 +34,16 @@ def with_task_fields(method: Callable[..., Task]) -> _CreateTask: ...
 def manual(root: Path) -> dict[str, str]:
     """Return the text of each page by its path in the wheel."""
     return {f"fabric_fl/{page.relative_to(root)}": page.read_text("utf-8") for page in (root / "docs").rglob("*.md")}
+
+
+def templates(root: Path) -> dict[str, str]:
+    """Return the text of each file of the templates of `fabric-fl new`, by its path in the wheel."""
+    files = [file for readme in root.glob("examples/*/README.md") for file in readme.parent.rglob("*")]
+    return {
+        f"fabric_fl/templates/{file.relative_to(root / 'examples')}": file.read_text("utf-8")
+        for file in files
+        if file.suffix in (".py", ".md", ".toml")  # not what a run of the template has left there
+    }
 
 
 def prometheus_files(root: Path) -> dict[str, str]:
@@ -103,7 +113,7 @@ class WheelFiles(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's o
             return
         self._folder = Path(tempfile.mkdtemp())
         root = Path(self.root)
-        texts = manual(root) | prometheus_files(root) | old_names(root) | task_keywords(root)
+        texts = manual(root) | templates(root) | prometheus_files(root) | old_names(root) | task_keywords(root)
         for number, (path, text) in enumerate(texts.items()):
             file = self._folder / str(number)
             file.write_text(text, "utf-8")

@@ -22,6 +22,7 @@ from plants import point_at
 from soaking import SOAKING
 
 from fabric_fl import network
+from fabric_fl.cli.new import templates
 from fabric_fl.devices import DeviceTrainer
 from fabric_fl.devices.enrolment import add_device
 from fabric_fl.learning import TrainingTask, describe_mlp
@@ -159,6 +160,16 @@ def test_an_installation_has_the_manual(base, tmp_path):
     printed = run(base / "fabric-fl", "docs", "glossary", cwd=tmp_path)
 
     assert printed == next((ROOT / "docs").rglob("glossary.md")).read_text()
+
+
+@pytest.mark.parametrize("library", templates())
+def test_an_installation_starts_the_same_projects_as_the_checkout(base, tmp_path, library):
+    run(base / "fabric-fl", "new", ".", "--with", library, cwd=tmp_path)
+
+    def files(folder):
+        return {file.relative_to(folder): file.read_text() for file in folder.rglob("*.*") if file.suffix != ".pyc"}
+
+    assert files(tmp_path) == files(templates()[library])
 
 
 def test_the_wheel_has_the_files_for_prometheus(wheels):

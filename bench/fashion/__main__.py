@@ -6,6 +6,7 @@ import argparse
 import os
 import signal
 import sys
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -32,13 +33,16 @@ def main() -> None:
     if unknown := set(given.only) - (names := {run.name for run in runs}):
         parser.error(f"no such run: {', '.join(sorted(unknown))}; there are {', '.join(sorted(names))}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Clean up as after Ctrl-C.
-    chosen = [run for run in runs if not given.report and _is_chosen(run, given) and _can_run(run, given.before)]
+    chosen = [run for run in runs if not given.report and _is_chosen(run, given) and _can_run(run)]
     saved = report.read(given.results)
     done = {run.key: 0 if given.again else _times_saved(run, saved) for run in chosen}
+    if given.series == "targets" and not _is_one_measurement(chosen, saved):
+        commit = run_conditions()["commit"]
+        done = {key: count if count and saved[key]["commit"] == commit else 0 for key, count in done.items()}
     for turn in range(max((run.times for run in chosen), default=0)):  # In turns, because a machine's speed drifts.
         for run in chosen:
             if done[run.key] <= turn < run.times:
-                _measure_and_save(run, turn, given.results, given.before)
+                _measure_and_save(run, turn, given.results, given.limit)
     print(report.write(given.results))
 
 
@@ -49,15 +53,21 @@ def _times_saved(run: Run, saved: Saved) -> int:
     """
     record = saved.get(run.key, {})
     count = len(record["seconds"]) if record.get("settings") == run.settings else 0
-    is_outdated = 0 < count < run.times and not run.is_earlier and record["commit"] != run_conditions()["commit"]
+    is_outdated = 0 < count < run.times and record["commit"] != run_conditions()["commit"]
     return 0 if is_outdated else count
 
 
-def _measure_and_save(run: Run, turn: int, file: Path, before: Path | None) -> None:
+def _is_one_measurement(runs: Sequence[Run], saved: Saved) -> bool:
+    """Return whether all these runs are complete, and were measured at the same Git commit."""
+    are_complete = all(_times_saved(run, saved) >= run.times for run in runs)
+    return are_complete and len({saved[run.key]["commit"] for run in runs}) == 1
+
+
+def _measure_and_save(run: Run, turn: int, file: Path, limit_s: float) -> None:
     """Measure a benchmark run once, and save the figures after those of its earlier turns."""
     print(f"measuring {run.key}, {turn + 1} of {run.times} …", file=sys.stderr, flush=True)
-    conditions = {} if run.is_earlier else run_conditions()
-    measured = measure(run, os.environ.get(FLOWER), before)
+    conditions = run_conditions()
+    measured = measure(run, os.environ.get(FLOWER), limit_s)
     accuracy, earlier = measured.pop("accuracy"), report.read(file).get(run.key, {})
     figures = {name: [*earlier.get(name, [])[:turn], value] for name, value in measured.items()}
     report.save(file, run.key, {"settings": run.settings, **conditions, **figures, "accuracy": accuracy})
@@ -72,13 +82,14 @@ def _parser() -> argparse.ArgumentParser:
     """Return the argument parser of `python -m bench.fashion`."""
     parser = argparse.ArgumentParser(prog="python -m bench.fashion", description="Measure a job on Fashion-MNIST.")
     add = parser.add_argument
-    add("series", nargs="?", choices=SERIES, default="comparison", help="frameworks (default), or algorithms")
+    series = "the runs that have targets, all frameworks (default), or algorithms"
+    add("series", nargs="?", choices=SERIES, default="comparison", help=series)
     add("--only", nargs="+", default=[], metavar="RUN", help="do only the runs with these names")
     add("--seed", type=int, help="do only the runs with this seed")
     add("--split", choices=data.SPLITS, help="do only the runs on this split")
     add("--again", action="store_true", help="repeat runs that are saved")
     add("--report", action="store_true", help="write the tables and pictures, and measure nothing")
-    add("--before", type=_absolute, metavar="CHECKOUT", help="the earlier version, for the run `before`")
+    add("--limit", type=float, default=1800, metavar="SECONDS", help="the time limit of each run (default: 1800)")
     add(
         "--results",
         type=_absolute,
@@ -106,23 +117,21 @@ def _is_chosen(run: Run, given: argparse.Namespace) -> bool:
     )
 
 
-def _can_run(run: Run, before: Path | None) -> bool:
+def _can_run(run: Run) -> bool:
     """Return whether a benchmark run has its prerequisites, and otherwise print which one is missing."""
-    if lacking := _lacking(run, before):
+    if lacking := _lacking(run):
         print(f"skipping {run.key}: {lacking}", file=sys.stderr)
     return not lacking
 
 
-def _lacking(run: Run, before: Path | None) -> str | None:
+def _lacking(run: Run) -> str | None:
     """Return which prerequisite of a benchmark run is missing, such as Flower or Fabric; None if there is none."""
-    if run.program == "flower" and FLOWER not in os.environ:
-        return f"{FLOWER} names no Python with flwr[simulation] and TensorFlow"
-    if run.program == "flower" and not can_confine_to_loopback():
+    if run.needs_flower and FLOWER not in os.environ:
+        return f"{FLOWER} names no Python with flwr[simulation], TensorFlow and fabric-fl"
+    if run.needs_flower and not can_confine_to_loopback():
         return "Ray runs only in a network namespace; install `unshare` and `/sbin/ip`, and allow user namespaces"
     if run.engine == "fabric" and not has_fabric():
         return "Fabric's peer is not on PATH or in FABRIC_BIN"
-    if run.is_earlier and (before is None or not (before / "fabric_fl").is_dir()):
-        return "--before names no checkout of fabric-fl"
     return None
 
 

@@ -1,14 +1,11 @@
-"""Run the Fashion-MNIST benchmark's federated training in Flower's simulation, as a baseline.
+"""The Fashion-MNIST benchmark as a Flower App, which runs unchanged in Flower's simulation and under fabric-fl.
 
-It runs in an environment with `flwr[simulation]` and TensorFlow.
-
-Flower gets what a careful user would give it: one Ray actor with one thread for each core, actors that keep their
-images and their compiled model, and a server that loads neither the images nor TensorFlow.
+It is what a careful user would write: each process keeps its images and its compiled model, and the server loads
+neither the images nor TensorFlow.
 """
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable
 from functools import cache
@@ -19,30 +16,26 @@ from flwr.app import ArrayRecord, Context, Message, MetricRecord, RecordDict
 from flwr.clientapp import ClientApp
 from flwr.serverapp import Grid, ServerApp
 from flwr.serverapp.strategy import FedAvg
-from flwr.simulation import run_simulation
 
 from bench.fashion import keras_training
 from bench.fashion.data import Examples
-from bench.fashion.runs import Run
+from bench.fashion.runs import FIRST_WEIGHTS, Run
 
-clients = ClientApp()
+clients, server = ClientApp(), ServerApp()
+models: list[list[np.ndarray]] = []
+"""The first weights, and those after each round."""
+on_last_model: list[Callable[[], None]] = []
 
 
 @cache
 def _actor() -> tuple[Any, list[Examples], list[Examples]]:
     """Return the Keras model, all organisations' training images and their held-out images, for a Flower client.
 
-    They are loaded once in each worker process of Flower's simulation.
+    They are loaded once in each worker process.
     """
     run = Run.from_environment()
     training, held_out = run.examples()
     return keras_training.compiled(run.seed), list(training.values()), list(held_out.values())
-
-
-@clients.query()
-def first_weights(message: Message, _: Context) -> Message:
-    """Answer the Flower server's query with the model's initial weights."""
-    return Message(RecordDict({"arrays": ArrayRecord(_actor()[0].get_weights())}), reply_to=message)
 
 
 @clients.train()
@@ -86,29 +79,16 @@ def _without_errors(replies: Any) -> list[Message]:
     return replies
 
 
-def simulate(run: Run, finish: Callable[[], None]) -> list[list[np.ndarray]]:
-    """Train a benchmark run with FedAvg in Flower's simulation, and return the weights after each round."""
-    server, models, count = ServerApp(), [], run.organisations
-
-    @server.main()
-    def main(grid: Grid, _: Context) -> None:
-        """Run the Flower server: wait for all clients, train with FedAvg, and end the measurement."""
-        while len(nodes := list(grid.get_node_ids())) < count:
-            time.sleep(0.05)
-        (first,) = _without_errors(grid.send_and_receive([Message(RecordDict(), nodes[0], "query")]))
-        strategy = _StrictFedAvg(min_train_nodes=count, min_evaluate_nodes=count, min_available_nodes=count)
-        strategy.start(
-            grid,
-            first.content["arrays"],
-            run.rounds,
-            evaluate_fn=lambda _, arrays: models.append(arrays.to_numpy_ndarrays()),
-        )
-        finish()
-
-    os.environ |= {"TF_NUM_INTRAOP_THREADS": "1", "TF_NUM_INTEROP_THREADS": "1"}  # The actors inherit these.
-    backend = {
-        "client_resources": {"num_cpus": 1, "num_gpus": 0},
-        "init_args": {"num_cpus": len(os.sched_getaffinity(0)), "_temp_dir": os.path.abspath("ray")},  # noqa: PTH100
-    }
-    run_simulation(server, clients, count, backend_config=backend)
-    return models[1:]
+@server.main()
+def main(grid: Grid, _: Context) -> None:
+    """Wait for all clients, train with FedAvg, and end the measurement."""
+    run = Run.from_environment()
+    count = run.organisations
+    while len(list(grid.get_node_ids())) < count:
+        time.sleep(0.05)
+    with np.load(FIRST_WEIGHTS) as first:
+        initial = ArrayRecord(list(first.values()))
+    strategy = _StrictFedAvg(min_train_nodes=count, min_evaluate_nodes=count, min_available_nodes=count)
+    strategy.start(grid, initial, run.rounds, evaluate_fn=lambda _, arrays: models.append(arrays.to_numpy_ndarrays()))
+    for callback in on_last_model:
+        callback()

@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -17,6 +18,7 @@ from typing import IO, Any
 
 from bench import usage
 from bench.fashion.runs import Run
+from bench.results import ROOT
 
 _PR_SET_CHILD_SUBREAPER = 36
 _SAMPLE_S = 1.0  # Reading the memory of a large process takes some milliseconds.
@@ -28,6 +30,7 @@ _OFFLINE_FLOWER = {
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # On any system, this keeps Ray on the loopback address.
 }
+_PREPARE = "from bench.fashion.job import save_first_weights; save_first_weights()"
 _ONLY_LOOPBACK = ("unshare", "--map-root-user", "--net", "sh", "-c", '/sbin/ip link set lo up && exec "$@"', "sh")
 
 
@@ -39,38 +42,44 @@ def can_confine_to_loopback() -> bool:
         return False
 
 
-def measure(run: Run, flower_python: str | None, checkout: Path | None) -> dict[str, Any]:
+def measure(run: Run, flower_python: str | None, limit_s: float) -> dict[str, Any]:
     """Run one Fashion-MNIST training in a child process; return its time, CPU time, peak memory and accuracies.
 
     Args:
         run: The settings of the training, which is timed until its last model is complete.
         flower_python: Path of a Python interpreter that has Flower installed.
-        checkout: Path of a Git checkout of an earlier version of fabric-fl, which is used if `run.is_earlier` is set.
+        limit_s: After so many seconds, the run's processes are killed, and the benchmark ends.
     """
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1)  # A network's daemons then stay among our descendants.
     with tempfile.TemporaryDirectory(prefix="fashion-") as temporary, tempfile.TemporaryFile("w+") as log:
         folder = Path(temporary)
-        (folder / "bench").symlink_to(Path(__file__).parents[1])  # The child finds nothing else of this checkout here.
+        (folder / "bench").symlink_to(ROOT / "bench")  # The child finds nothing else of this checkout here.
         python, environment = [sys.executable], {**os.environ, **_ALL_FRAMEWORKS, **run.to_environment()}
-        if run.program == "flower":
+        environment.pop("PYTHONDONTWRITEBYTECODE", None)  # Installed packages have their bytecode.
+        if run.needs_flower:
             # Without this file, Ray asks cloud providers' metadata addresses where it runs, even with statistics off.
             (folder / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
             python = [*_ONLY_LOOPBACK, str(flower_python)]
             environment |= {**_OFFLINE_FLOWER, "HOME": temporary}
-        elif run.is_earlier:
-            environment["PYTHONPATH"] = os.pathsep.join(f"{checkout}{part}" for part in ("", "/chaincode", "/device"))
+            subprocess.run([*python, "-c", _PREPARE], cwd=folder, env=environment, check=True, timeout=limit_s)
+        if run.program == "flower-app":  # That environment may have fabric-fl from another checkout.
+            environment["PYTHONPATH"] = os.pathsep.join(str(ROOT / part) for part in ("", "chaincode", "device"))
         command = [*python, "-m", "bench.fashion.job"]
         child = subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=log, text=True)
+        began, timer = time.monotonic(), threading.Timer(limit_s, _kill_descendants)
+        timer.start()
         try:
             assert child.stdout is not None
             return _follow(child.stdout)
         except json.JSONDecodeError:
             log.seek(0)
-            raise SystemExit(f"{log.read()[-6000:]}\nThe run {run.key} failed. The others are saved.") from None
+            what = "failed" if time.monotonic() - began < limit_s else f"took longer than --limit, {limit_s:g} s"
+            raise SystemExit(f"{log.read()[-6000:]}\nThe run {run.key} {what}. The others are saved.") from None
         except BaseException:
             child.send_signal(signal.SIGINT)
             raise
         finally:
+            timer.cancel()
             _end(child)
 
 
@@ -109,13 +118,17 @@ def _busy_seconds() -> float:
     return (user + nice + system) / os.sysconf("SC_CLK_TCK")
 
 
+def _kill_descendants() -> None:
+    for pid in _descendants():
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+
+
 def _end(child: subprocess.Popen[str]) -> None:
     """Wait up to 15 seconds for the child process to exit, then kill all remaining descendants of this process."""
     with suppress(subprocess.TimeoutExpired):
         child.wait(_GRACE_S)
-    for pid in _descendants():
-        with suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
+    _kill_descendants()
     child.communicate()
     with suppress(ChildProcessError):
         while True:

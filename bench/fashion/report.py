@@ -22,7 +22,7 @@ Ten organisations have uneven shares of Fashion-MNIST's 60,000 images, and train
 20 rounds, as in [`examples/fashion.py`](../examples/fashion.py). Only fabric-fl verifies the rounds. It runs on
 devnet, unless a row says otherwise."""
 _JOB_METHOD = """\
-All get the same split, first weights and settings. Each organisation holds out 5% of its images. The simulations
+All get the same cores, split, first weights and settings. Each organisation holds out 5% of its images. The simulations
 measure each model on those of all ten; in fabric-fl, the seven validators measure it on theirs. Accuracy is that on
 the 10,000 test images. A run is timed from the start of its program to its last model, with the peak memory of all
 its processes. Rows with a range ran three times, and show the median time and memory. The others ran once."""
@@ -51,7 +51,7 @@ def blocks(saved: Saved) -> dict[str, str]:
     if summary.has_comparison(saved):
         readme = [summary.headline(saved), f"![{_ALTERNATIVE}](docs/pictures/{_COMPARISON})"]
         measured = [_JOB, f"![{_ALTERNATIVE}](pictures/{_COMPARISON})", summary.comparison(saved, for_users=True)]
-        measured += [_JOB_METHOD, summary.over_seeds(saved)]
+        measured += [f"{_JOB_METHOD} {summary.arguments(saved)}".rstrip(), summary.over_seeds(saved)]
     if summary.has_convergence(saved):
         picture = f"![Accuracy by round of each algorithm](pictures/{_CONVERGENCE})"
         measured += [_ALGORITHMS.format(summary.pooled_accuracy(saved)), picture, summary.convergence(saved)]

@@ -12,6 +12,7 @@ from bench.fashion import data
 from bench.fashion.data import Examples
 
 SEEDS = (0, 1, 2)
+FIRST_WEIGHTS = "first.npz"
 _VARIABLE = "FASHION_RUN"
 
 
@@ -26,7 +27,8 @@ class Run:
         fields: For fabric-fl, the task's fields that differ from the usual ones.
         options: For fabric-fl, options of `train`.
         engine: For fabric-fl, the ledger engine: devnet or fabric.
-        is_earlier: Whether fabric-fl is imported from a checkout of an earlier version.
+        has_processes: For fabric-fl, whether the network has a worker process for each core. Their number is saved
+            with the results.
         seed: Determines the split, the first weights and the order of the images.
         images: How many of the training images are used.
         times: How often the run is measured. Tables show the medians.
@@ -38,7 +40,7 @@ class Run:
     fields: dict[str, Any] = field(default_factory=dict)
     options: dict[str, Any] = field(default_factory=dict)
     engine: str = "devnet"
-    is_earlier: bool = False
+    has_processes: bool = True
     split: str = "dirichlet"
     seed: int = 0
     rounds: int = 20
@@ -58,12 +60,18 @@ class Run:
         return self.seed == SEEDS[0] and self.name in {run.name for run in COMPARISON}
 
     @property
+    def needs_flower(self) -> bool:
+        """Whether this run needs the environment that has Flower."""
+        return self.program in ("flower", "flower-app")
+
+    @property
     def settings(self) -> dict[str, Any]:
         """The fields that affect this benchmark run's result, as a dict.
 
         They are saved with the result, so that a result that was measured with other settings is measured again.
         """
-        return {name: value for name, value in asdict(self).items() if name not in ("name", "label", "folder", "times")}
+        others = ("name", "label", "folder", "times", "has_processes")
+        return {name: value for name, value in asdict(self).items() if name not in others}
 
     def to_environment(self) -> dict[str, str]:
         """Return the environment variable FASHION_RUN, with this benchmark run's settings as JSON."""
@@ -83,16 +91,20 @@ class Run:
 
 _FABRIC_FL = Run("fabric-fl", "fabric-fl, with scores", times=3)
 _TFF = Run("tff", "TensorFlow Federated's simulation", "tff", times=3)
-COMPARISON = (
+TARGETS = (
     _FABRIC_FL,
-    _TFF,
     Run("flower", "Flower's simulation", "flower", times=3),
+    Run("own-code", "fabric-fl, with scores and your own `fit`", "own-code", times=3),
+    Run("flower-app", "`fabric-fl run` with the same Flower App, with scores", "flower-app", times=3),
+    Run("fabric", "fabric-fl, with scores, on Hyperledger Fabric", engine="fabric", times=3),
+)
+"""The runs that the targets compare. They count only if they were measured in turns, at one Git commit."""
+COMPARISON = (
+    *TARGETS,
+    _TFF,
     Run("steps", "bare training steps", "steps", times=3),
-    Run("before", "fabric-fl before tuning, with scores", is_earlier=True, times=3),
-    Run("in-process", 'fabric-fl, with scores and `path="in-process"`', options={"path": "in-process"}),
+    Run("one-process", "fabric-fl, with scores, without `processes`", has_processes=False),
     Run("masked", "fabric-fl, masked", fields={"masking": {"groups": 1}}),
-    Run("own-code", "fabric-fl, with scores and your own `fit`", "own-code"),
-    Run("fabric", "fabric-fl, with scores, on Hyperledger Fabric", engine="fabric"),
     Run("keras", "Keras, with all images in one place", "pooled", times=3),
     *(replace(run, seed=seed, times=1) for seed in SEEDS[1:] for run in (_FABRIC_FL, _TFF)),
 )
@@ -113,8 +125,9 @@ def _algorithm(name: str, label: str, split: str, rate: float, server: Any = Non
         "validators": ["Shop 0"],
         **({} if server is None else {"server": server}),
     }
+    rounds = CONVERGENCE_ROUNDS[split]
     return Run(
-        name, label, fields=fields, options={"path": "in-process"}, split=split, rounds=CONVERGENCE_ROUNDS[split]
+        name, label, fields=fields, options={"path": "in-process"}, has_processes=False, split=split, rounds=rounds
     )
 
 
@@ -134,4 +147,4 @@ CONVERGENCE = (
     *_algorithms("two-classes", 0.03, scaffold_rate=0.01),
 )
 
-SERIES = {"comparison": COMPARISON, "convergence": CONVERGENCE}
+SERIES = {"targets": TARGETS, "comparison": COMPARISON, "convergence": CONVERGENCE}

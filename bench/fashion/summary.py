@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
+from operator import sub
 from statistics import fmean, median
 from typing import Any
 
@@ -19,8 +20,9 @@ Saved = Mapping[str, Mapping[str, Any]]
 SPLIT_NAMES = {"dirichlet": "uneven shares of all classes", "two-classes": "two classes each"}
 _LAST = 5  # Accuracy varies from round to round, so convergence is judged by the mean of so many.
 _COSTS = ("seconds", "processor_seconds", "megabytes")
-_FOR_DEVELOPERS = ("steps", "before")
-_TIME_TARGETS = {"steps": 1.15, "tff": 0.4, "flower": 0.7}
+_FOR_DEVELOPERS = ("steps",)
+_TIME_TARGETS = {"fabric-fl": 0.6, "own-code": 0.9, "flower-app": 1.0}
+_ACCURACY_POINTS = 0.5
 
 
 def compared(saved: Saved) -> dict[str, tuple[Run, Mapping[str, Any]]]:
@@ -66,30 +68,41 @@ def headline(saved: Saved) -> str:
     """Return the README's sentences that compare fabric-fl's accuracy and time with those of other frameworks."""
     runs = compared(saved)
     ours, rivals = runs["fabric-fl"][1], [runs[name] for name in ("tff", "flower") if name in runs]
+    processes = f" with `processes={ours['processes'][0]}`" if ours.get("processes") else ""
     others = "; ".join(f"{run.label} reaches {_outcome(record)}" for run, record in rivals)
     return (
-        f"On Fashion-MNIST, with ten organisations on two cores, fabric-fl reaches {_outcome(ours)}, with every round "
-        f"verified and scored on devnet. {others} ([method](docs/measured.md))."
+        f"On Fashion-MNIST, with ten organisations on two cores, fabric-fl{processes} reaches {_outcome(ours)}, with "
+        f"every round verified and scored on devnet. {others} ([method](docs/measured.md))."
     )
 
 
 def comparison(saved: Saved, *, for_users: bool) -> str:
     """Return a Markdown table of each framework's accuracy, time and memory on Fashion-MNIST.
 
-    Unless `for_users` is set, the table also has CPU times, the bare SGD steps and fabric-fl's earlier version.
+    Unless `for_users` is set, the table also has CPU times and the bare SGD steps. A star marks a run of another
+    Git commit than the first row's.
     """
+    runs = compared(saved)
+    commit = next((record.get("commit") for _, record in runs.values()), None)
     rows = [
         (
-            run.label,
+            run.label + ("" if record.get("commit") == commit else r" \*"),
             f"{record['accuracy'][-1]:.1%}" if record["accuracy"] else "",
             _duration(saved[run.key]["seconds"]),
             f"{record['megabytes'] / 1000:.1f} GB" if record["accuracy"] else "",
             *([] if for_users else [f"{record['processor_seconds']:.0f} s" if record["accuracy"] else ""]),
         )
-        for run, record in compared(saved).values()
+        for run, record in runs.values()
         if not (for_users and run.name in _FOR_DEVELOPERS)
     ]
-    return _table(("", "accuracy", "time", "memory", *([] if for_users else ["processor time"])), rows) if rows else ""
+    table = _table(("", "accuracy", "time", "memory", *([] if for_users else ["processor time"])), rows) if rows else ""
+    return table + ("\n\n\\* Measured at another time, with another version of fabric-fl." if "\\*" in table else "")
+
+
+def arguments(saved: Saved) -> str:
+    """Return a sentence with the number of fabric-fl's worker processes; "" if it was measured without any."""
+    count = compared(saved)["fabric-fl"][1].get("processes", [None])[0]
+    return f"fabric-fl runs with `processes={count}`, and Flower with {count} actors." if count else ""
 
 
 def over_seeds(saved: Saved) -> str:
@@ -105,19 +118,36 @@ def over_seeds(saved: Saved) -> str:
 
 
 def targets(saved: Saved) -> str:
-    """Return a Markdown table of fabric-fl's time and memory relative to the baselines, each with its target."""
+    """Return a Markdown table that compares fabric-fl with Flower, and a sentence that compares the two engines."""
+    runs, rows = compared(saved), []
+    for name, limit in _TIME_TARGETS.items():
+        if {name, "flower"} <= runs.keys():
+            (run, ours), theirs = runs[name], runs["flower"][1]
+            time, memory = (ours[cost] / theirs[cost] for cost in ("seconds", "megabytes"))
+            points = 100 * (ours["accuracy"][-1] - theirs["accuracy"][-1])
+            accuracy = _judged(f"{points:+.2f}", f"± {_ACCURACY_POINTS}", round(abs(points), 2) <= _ACCURACY_POINTS)
+            cells = _judged(f"{time:.2f}", f"≤ {limit}", time <= limit), _judged(f"{memory:.2f}", "≤ 1", memory <= 1)
+            rows.append((run.label, *cells, accuracy))
+    headings = ("beside Flower's simulation (target)", "time ÷ Flower's", "memory ÷ Flower's", "accuracy, in points")
+    return "\n\n".join(filter(None, (_table(headings, rows) if rows else "", _fabric_beside_devnet(saved))))
+
+
+def _judged(value: str, target: str, is_met: bool) -> str:
+    return f"{value} ({target}{'' if is_met else ', **missed**'})"
+
+
+def _fabric_beside_devnet(saved: Saved) -> str:
+    """Return a sentence on the time on Fabric relative to that on devnet; "" unless the networks' starts were timed."""
     runs = compared(saved)
-    if "fabric-fl" not in runs:
+    records = [saved[runs[name][0].key] for name in ("fabric", "fabric-fl") if name in runs]
+    if sum("start_seconds" in record for record in records) < 2:
         return ""
-    limits = [("time", "seconds", name, limit) for name, limit in _TIME_TARGETS.items()]
-    limits += [("memory", "megabytes", name, 1) for name in ("tff", "flower")]
-    rows = []
-    for what, field, name, limit in limits:
-        if name in runs:
-            ratio = runs["fabric-fl"][1][field] / runs[name][1][field]
-            mark = "holds" if ratio <= limit else "**missed**"
-            rows.append((f"{what} / that of {runs[name][0].label}", f"{ratio:.2f}", f"≤ {limit}", mark))
-    return _table(("fabric-fl, with scores", "value", "target", ""), rows) if rows else ""
+    fabric, devnet = (median(map(sub, record["seconds"], record["start_seconds"])) for record in records)
+    starts = [median(record["start_seconds"]) for record in records]
+    return (
+        f"Without the network's start, which takes {starts[0]:.0f} s with Hyperledger Fabric and {starts[1]:.0f} s "
+        f"with devnet, the job takes {fabric / devnet:.2f} times as long on Fabric."
+    )
 
 
 def convergence(saved: Saved) -> str:

@@ -51,6 +51,15 @@ def test_a_run_is_measured_once_and_saved(folder):
     assert saved["megabytes"][0] > 200  # TensorFlow alone takes that much.
 
 
+def test_a_run_ends_at_its_time_limit(folder):
+    command = [sys.executable, "-m", "bench.fashion", "--only", "fabric-fl", "--limit", "0.1"]
+    command += ["--folder", str(folder), "--results", str(folder / "runs.json")]
+
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+    assert (ended.returncode, "took longer than --limit, 0.1 s" in ended.stderr) == (1, True)
+
+
 @pytest.mark.parametrize("has_package", [True, False])
 def test_the_example_reads_debians_folder_or_asks_keras(folder, has_package, monkeypatch, capsys):
     monkeypatch.setattr(tensorflow().keras.datasets.fashion_mnist, "load_data", lambda: (made_up(200), made_up(20)))

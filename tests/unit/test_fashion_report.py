@@ -34,26 +34,31 @@ def test_the_pages_show_the_saved_runs_and_these_have_the_current_settings():
 
 def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
     file = tmp_path / "runs.json"
-    seconds = {"fabric-fl": [90, 55, 60], "steps": [40], "tff": [200], "flower": [80]}
+    seconds = {"fabric-fl": [90, 55, 60], "steps": [40], "tff": [200], "flower": [80], "fabric": [150, 130, 170]}
+    starts = {"fabric-fl": [10, 5, 10], "fabric": [50, 40, 40]}
     last = {"fedadam": 0.88, "pooled": 0.7, "tff": 0.83}
     for run in (*COMPARISON, *CONVERGENCE):
         best = 0.9 if run.name == "pooled" else 0.5
         accuracy = [] if run.name == "steps" else [best] * 5 + [last.get(run.name, 0.8 + run.seed / 100)] * 5
         measured = {"seconds": seconds.get(run.name, [70]), "processor_seconds": [99], "megabytes": [1200]}
+        measured |= {"start_seconds": starts.get(run.name, [1]), "processes": [2], "commit": run.name == "masked"}
         rounds = 11 if run.key == "scaffold/two-classes/0" else 10
         report.save(file, run.key, measured | {"accuracy": accuracy, "settings": {"rounds": rounds}})
 
     printed, pages = report.write(file), report.blocks(report.read(file))
 
-    assert "bare training steps | 1.50 | ≤ 1.15 | **missed** |" in printed
-    assert "Federated's simulation | 0.30 | ≤ 0.4 | holds |" in printed
-    assert "fabric-fl reaches 80.0% in 60 s" in pages["README.md"]
+    assert "| fabric-fl, with scores | 0.75 (≤ 0.6, **missed**) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
+    assert "own `fit` | 0.88 (≤ 0.9) |" in printed
+    assert "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times as long" in printed
+    assert "fabric-fl with `processes=2` reaches 80.0% in 60 s" in pages["README.md"]
+    assert "`processes=2`, and Flower with 2 actors" in pages["docs/measured.md"]
+    assert "| fabric-fl, masked \\* |" in pages["docs/measured.md"]
     assert "| Flower's simulation | 80.0% | 80 s | 1.2 GB |" in pages["docs/measured.md"]
     assert "| fabric-fl, with scores | 80.0% | 60 s (55 to 90) | 1.2 GB |" in pages["docs/measured.md"]
     assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measured.md"]
     assert "five epochs in a row reach 90.0%" in pages["docs/measured.md"]
     assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/measured.md"]
-    assert "before tuning" not in pages["docs/measured.md"]
+    assert "bare training steps" not in pages["docs/measured.md"]
     assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/models.md"]
     assert "With two classes each, FedAdam was the best" in pages["docs/models.md"]
     assert sorted(path.name for path in tmp_path.glob("*.png")) == ["convergence.png", "fashion.png"]
@@ -122,3 +127,26 @@ def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, m
     command.main()
 
     assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [12, 14, 16]
+
+
+def test_the_targets_compare_only_runs_of_one_commit(tmp_path, monkeypatch):
+    measured = []
+
+    def measure(run, *_):
+        measured.append(run.name)
+        costs = dict.fromkeys(("seconds", "processor_seconds", "megabytes"), 1)
+        return costs | {"other_processor_seconds": 0, "accuracy": [0.5]}
+
+    def run_at(commit, *names):
+        monkeypatch.setattr(command, "run_conditions", lambda: {"commit": commit})
+        options = ["--times", "1", "--results", str(tmp_path / "runs.json"), "--only", *names]
+        monkeypatch.setattr(sys, "argv", ["fashion", "targets", *options])
+        command.main()
+
+    monkeypatch.setattr(command.signal, "signal", lambda *_: None)
+    monkeypatch.setattr(command, "measure", measure)
+    run_at("first", "fabric-fl")
+    run_at("second", "fabric-fl", "own-code")
+    run_at("third", "fabric-fl", "own-code")
+
+    assert measured == ["fabric-fl", "fabric-fl", "own-code"]

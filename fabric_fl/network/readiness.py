@@ -15,6 +15,7 @@ from fabric_fl.network.plan import Plan
 
 READY_SECONDS = 60.0
 _PROBE_SECONDS = 5.0
+_AT_ONCE = 8  # More proposals that all members must endorse would make each other miss their time limit.
 _PAUSE_SECONDS = 0.1
 _OTHER_MEMBERS = ("FL-CONFLICT", "FL-CONSORTIUM-OUTSIDE")
 
@@ -66,7 +67,7 @@ def probe(home: Home, plan: Plan) -> dict[str, str]:
     """Test endorsement through each local organisation's gateway; return its error, or "", by organisation."""
     if plan.guests:
         return {guest.name: endorse_for_guest(home, plan.consortium, guest) for guest in plan.guests}
-    with ThreadPoolExecutor(max(1, len(plan.organisations))) as pool:
+    with ThreadPoolExecutor(_AT_ONCE) as pool:
         answers = pool.map(
             lambda organisation: endorse_with_all(home, plan.consortium, organisation), plan.organisations
         )
@@ -137,6 +138,9 @@ def wait_until_ready(
     def problem_of(organisation: Organisation) -> str:
         late[:], gone = _cannot_endorse(home, plan)  # Another machine may commit an upgrade meanwhile.
         omitted = {*without, *gone, *(each.msp_id for each in late)}
+        if plan.engine == "devnet" and organisation not in plan.organisations[:_AT_ONCE]:
+            # One process serves all gateways, and the first ones already ask every member.
+            omitted |= set(plan.consortium.msp_ids) - {organisation.msp_id}
         is_anyone_left = not omitted.issuperset(plan.consortium.msp_ids)
         return endorse_with_all(home, plan.consortium, organisation, omitted) if is_anyone_left else ""
 
@@ -150,7 +154,7 @@ def wait_until_ready(
             time.sleep(_PAUSE_SECONDS)
         return ""
 
-    with ThreadPoolExecutor(max(1, len(plan.organisations))) as pool:
+    with ThreadPoolExecutor(_AT_ONCE) as pool:
         problems = [problem for problem in pool.map(wait, plan.organisations) if problem]
     if dead:
         raise NotReadyError(dead, remedy=f"Its full output is in {home.logs}.")

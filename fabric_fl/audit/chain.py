@@ -10,12 +10,13 @@ from __future__ import annotations
 
 import datetime
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from cryptography import x509
 from fabric_protos.common import common_pb2
 from fabric_protos.peer import transaction_pb2
 
+from fabric_fl.audit.changes import changed_records
 from fabric_fl.audit.finding import Finding
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.audit.reexecute import describe_deviation
@@ -67,6 +68,7 @@ class Chain:
         transactions: Number of transactions validated so far.
         unjudged: Number of transactions whose endorsements only a peer of the channel can check, by chaincode and
             reason.
+        changes: Findings that name the records which forged transactions have changed.
         config: The latest channel configuration.
         roots: By MSP ID, every root certificate so far, with the number of the block that introduced it.
         ledger: The ledger rebuilt from the blocks.
@@ -78,6 +80,7 @@ class Chain:
     def __init__(self, channel: str, chaincode: str) -> None:
         self.transactions = 0
         self.unjudged: Counter[tuple[str, str]] = Counter()
+        self.changes: list[Finding] = []
         self.ledger = KVLedger.open(None, channel)
         self.roots: dict[str, dict[x509.Certificate, int]] = {}
         self._channel = channel
@@ -139,6 +142,8 @@ class Chain:
             check_update(self.config, block, self._signatures)
         codes = [VALID] if configuration else self._validation_codes(again, recorded)
         findings = [] if configuration else list(self._check_transactions(block, codes, where))
+        rejected = {index for index, code in enumerate(codes) if code != VALID} | {index for index, _ in findings}
+        self._note_changes(block.data.data[at] for at in sorted(rejected) if recorded[at : at + 1] == bytes([VALID]))
         statuses = self.ledger.commit(again, codes).statuses
         for index, status in enumerate(statuses):
             place = f"{where}, transaction {index}"
@@ -153,6 +158,12 @@ class Chain:
             yield Finding("state", None, "the commit hash is not that of the block's flags and writes", where)
         if configuration:
             self._apply_config_block(block)
+
+    def _note_changes(self, envelopes: Iterable[bytes]) -> None:
+        """Add to `changes` the records that these transactions of the next block write wrongly."""
+        for envelope in envelopes:
+            with self.ledger.snapshot() as snapshot:
+                self.changes += changed_records(SnapshotState(snapshot, self._chaincode), envelope)
 
     def _validation_codes(self, block: common_pb2.Block, recorded: bytes) -> list[int]:
         """Return each transaction's validation code, keeping the recorded one if only a peer can check endorsements."""

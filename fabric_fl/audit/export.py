@@ -12,10 +12,13 @@ from fabric_fl.audit import archive
 from fabric_fl.audit.export_blobs import Blobs, collect, validated_rounds
 from fabric_fl.audit.roots import root_certificates
 from fabric_fl.blobs import BlobReader
+from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.configvalidator import is_configuration
+from hlf.gateway import connect
 from hlf.gateway.network import Network
+from hlf.profile import ConnectionProfile, ProfileError
 
 SCHEMA = 2
 ABOUT = {
@@ -111,3 +114,20 @@ def export(
         files |= {f"blobs/{digest}": file.path for digest, file in blobs.files.items()}
         archive.write(path, about, files)
     return Exported(height, len(blobs.files), blobs.missing, blobs.withheld, without)
+
+
+def export_as(folder: Path | None, task_id: str, path: Path, reader: BlobReader | None) -> Exported:
+    """Connect as the organisation with this configuration folder, and `export` what it may read of a task."""
+    if folder is None:
+        raise ProfileError("an export needs your organisation's folder", remedy="Connect with `fabric_fl.connect`.")
+    profile = ConnectionProfile.load(folder)
+    settings = profile.participant
+    with connect(profile) as gateway:
+        try:
+            return export(gateway.network(settings.channel), settings.chaincode, task_id, path, reader, settings.msp_id)
+        except OSError as error:
+            raise FabricFLError(
+                f"cannot write {path}: {error.strerror or error}",
+                code="FL-OUTPUT-FILE",
+                remedy="Choose a folder that exists, is writable and has free space.",
+            ) from error

@@ -8,7 +8,7 @@ for conflicts with earlier transactions of the block. Omitting them would allow 
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fl_chaincode import dispatch
@@ -43,14 +43,23 @@ def describe_deviation(
         return f"the contract was called, and {', '.join(elsewhere)} was written, which it never writes"
     if any(part.writes_metadata or part.collections for part in own):
         return "the contract was called, and wrote metadata or private data, which it never writes"
-    return _compare_execution(state, creator, args, own)
+    return _compare_execution(state, creator, args, own, written_values(rwset, state.chaincode))
+
+
+def written_values(rwset: TxRWSet, chaincode: str) -> dict[str, bytes | None]:
+    """Return the values that a transaction writes to a chaincode's keys; None for a deletion."""
+    writes = (write for part in rwset.namespaces if part.namespace == chaincode for write in part.kv.writes)
+    return {write.key: None if is_delete(write) else write.value for write in writes}
 
 
 def _compare_execution(
-    state: SnapshotState, creator: bytes, args: Sequence[bytes], parts: Sequence[NsRWSet]
+    state: SnapshotState,
+    creator: bytes,
+    args: Sequence[bytes],
+    parts: Sequence[NsRWSet],
+    signed: Mapping[str, bytes | None],
 ) -> str | None:
     """Re-execute a contract call, and describe how the endorsed read/write set differs; None if it does not."""
-    signed = {write.key: None if is_delete(write) else write.value for part in parts for write in part.kv.writes}
     function = "a call that is not text"
     try:
         function, *arguments = (argument.decode() for argument in args)

@@ -14,6 +14,7 @@ from cryptography import x509
 
 from fabric_fl.audit.archive import MANIFEST, Archive, read
 from fabric_fl.audit.chain import Chain, ChainBroken
+from fabric_fl.audit.changes import changed_blob
 from fabric_fl.audit.coverage import Recomputed, UncheckedRound, recompute
 from fabric_fl.audit.export import ABOUT, SCHEMA
 from fabric_fl.audit.finding import Finding
@@ -41,7 +42,8 @@ class Verification:
         tip: Hash of the last block, in base64 as `peer channel getinfo` prints it. Compare it with a peer's to rule out
             a fabricated chain.
         roots: SHA-256 fingerprints of the root certificates on which the verification relies, by MSP ID.
-        findings: Failed checks, in the order of the file.
+        findings: Failed checks, in the order of the file. Those of the kind `changed` name a forged record or blob, and
+            its round.
         unjudged: How many transactions of other applications were accepted without being checked, by chaincode and
             reason.
     """
@@ -106,7 +108,7 @@ def _verify_blocks_and_rounds(archive: Archive, chain: Chain, roots: Sequence[x5
             findings += chain.add(number, archive.content(name))
             blocks += 1
     except ChainBroken as broken:
-        return Verification(about, blocks, chain.transactions, findings=(*findings, broken.finding))
+        return Verification(about, blocks, chain.transactions, findings=(*findings, *chain.changes, broken.finding))
     if not blocks:
         return Verification(about, findings=tuple(findings))
     findings += _check_roots(archive, chain, roots)
@@ -120,7 +122,7 @@ def _verify_blocks_and_rounds(archive: Archive, chain: Chain, roots: Sequence[x5
         uncommitted=done.uncommitted,
         tip=base64.b64encode(chain.tip).decode(),
         roots={msp_id: tuple(sorted(map(fingerprint, chain.roots[msp_id]))) for msp_id in sorted(chain.roots)},
-        findings=(*findings, *done.findings),
+        findings=(*findings, *chain.changes, *done.findings),
         unjudged=dict(chain.unjudged),
     )
 
@@ -162,6 +164,7 @@ def _recompute_rounds(archive: Archive, ledger: FLLedger) -> Recomputed:
                 store.put(extracted, extracted.name)
             except BlobCorruptError:
                 findings.append(Finding("task", None, "the bytes under this name have another digest", name))
+                findings += changed_blob(ledger, archive.about["task"], extracted.name)
             except OSError as error:
                 raise BlobStoreError(f"cannot unpack {name}: {error.strerror}") from error
             extracted.unlink()

@@ -19,7 +19,8 @@ from fabric_protos.common import common_pb2
 from forged_transactions import Transaction, insider, node, rehashed, replacing
 from soaking import times
 
-from fabric_fl.audit import archive, export, verify
+import fabric_fl as fl
+from fabric_fl.audit import Verification, archive, export, verify
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.audit.reexecute import describe_deviation
 from fabric_fl.blobs import BlobReader, BlobStore
@@ -128,7 +129,7 @@ def test_a_rehashed_export_of_the_same_blocks_is_the_export_itself(exported: Exp
 
 
 def test_a_record_that_was_changed_in_a_whole_rehashed_export_is_found_where_it_is(
-    exported: Exported, tmp_path: Path
+    exported: Exported, tasks: Tasks, tmp_path: Path
 ) -> None:
     def forge(envelope: bytes) -> bytes:
         transaction = Transaction.of(envelope)
@@ -142,6 +143,54 @@ def test_a_record_that_was_changed_in_a_whole_rehashed_export_is_found_where_it_
     flags = next(finding for finding in verification.findings if finding.what == "flags")
     assert (flags.organisation, flags.where) == (exported.creator, exported.place)
     assert flags.message == "recorded as VALID, and is BAD_CREATOR_SIGNATURE"
+    assert changes(verification) == [changed_digest(tasks)]
+
+
+def changes(verification: Verification) -> list[str]:
+    return [str(finding) for finding in verification.findings if finding.what == "changed"]
+
+
+def changed_digest(tasks: Tasks) -> str:
+    true = tasks.digests(TASK)[2]
+    return f'round 2 of {TASK}: digest in model/{TASK}/00000002 is "{ONES}", but the contract computes "{true}"'
+
+
+def test_a_record_that_was_changed_without_new_hashes_is_named_with_its_round(
+    exported: Exported, tasks: Tasks, tmp_path: Path
+) -> None:
+    block, blocks = common_pb2.Block.FromString(exported.blocks[exported.block]), list(exported.blocks)
+    transaction = Transaction.of(block.data.data[exported.index])
+    transaction.set_digest(ONES)
+    block.data.data[exported.index] = transaction.put_together()
+    blocks[exported.block] = block.SerializeToString()
+
+    verification = verify(exported.resealed(tmp_path / "forged.tar", blocks))
+
+    assert changes(verification) == [changed_digest(tasks)]
+    assert (verification.findings[-1].what, verification.findings[-1].where) == ("chain", f"block {exported.block}")
+
+
+def test_a_changed_blob_is_named_with_its_round(exported: Exported, tasks: Tasks, tmp_path: Path) -> None:
+    _, reveal = tasks.ledgers["Org1MSP"].updates(TASK, 2)[0]
+    expected = {
+        reveal.digest: f"round 2 of {TASK}: the update of {reveal.participant} is not the one that the ledger records",
+        tasks.digests(TASK)[0]: f"{TASK}: model 0 is not the one that the ledger records",
+    }
+    for digest, sentence in expected.items():
+        archive.write(tmp_path / "forged.tar", exported.about, exported.files | {f"blobs/{digest}": b"other bytes"})
+
+        assert changes(verify(tmp_path / "forged.tar")) == [sentence]
+
+
+def test_a_participant_exports_only_what_its_organisation_may_read(tasks: Tasks, tmp_path: Path) -> None:
+    with fl.connect(tasks.folder("Org1MSP")) as validator, fl.connect(tasks.folder("Org3MSP")) as other:
+        assert validator.export_audit(TASK, str(tmp_path / "all.tar")).blobs == 5  # model 0, and four updates
+        assert validator.export_audit(TASK, tmp_path / "bare.tar", blobs=False).blobs == 0
+        assert other.export_audit(TASK, tmp_path / "other.tar").blobs == 0
+        with pytest.raises(fl.FabricFLError, match=r"cannot write .*No such file"):
+            validator.export_audit(TASK, tmp_path / "no" / "all.tar")
+
+    assert [round_.identical for round_ in verify(tmp_path / "all.tar").rounds] == [True, True]
 
 
 CHANGES: dict[str, tuple[Callable[[Transaction], None], bool, str]] = {
@@ -235,6 +284,7 @@ def test_a_forgery_signed_by_all_endorsers_and_the_orderer_is_found_by_reexecuti
     first = verification.findings[0]
     assert (first.what, first.organisation, first.where) == ("contract", exported.creator, exported.place)
     assert first.message == f"rounds:Commit wrote what the contract does not write there: model/{TASK}/00000002"
+    assert changes(verification) == [changed_digest(tasks)]
     assert [(round_.number, round_.identical) for round_ in verification.rounds] == [(1, True), (2, False)]
 
 

@@ -174,9 +174,8 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
     points = {number: metrics for number, metrics in measured.items() if chosen in metrics.median}
     axes: Axes
     _, axes = pyplot.subplots(figsize=(7, 3.5), layout="constrained")
-    label = "mean, weighted by held-out records" if all(own.mean for own in points.values()) else "median"
-    values = [(own.median if label == "median" else own.mean)[chosen] for own in points.values()]
-    axes.plot(list(points), values, color="#08685a", linewidth=2.5, marker="o", markersize=4, label=label)
+    values = [metrics.median[chosen] for metrics in points.values()]
+    axes.plot(list(points), values, color="#08685a", linewidth=2.5, marker="o", markersize=4, label="median")
     lowest, highest = zip(*(metrics.range(chosen) for metrics in points.values()), strict=True)
     if lowest != highest:
         axes.fill_between(list(points), lowest, highest, color="#08685a", alpha=0.15, label="range of the validators")

@@ -1,7 +1,7 @@
 """A task's training history: one row per committed model, with its validation metrics and its trainers.
 
-Decisions, such as stopping and the best model, use the median of the validators' figures, which one liar cannot move.
-With uneven organisations the median describes only one of them, so people are shown the mean and the range.
+Decisions, pages, commands and tables all use the median of the validators' figures, which one liar cannot move. With
+uneven organisations the median describes only one of them, so tables and charts also show how the figures differ.
 """
 
 from __future__ import annotations
@@ -17,9 +17,6 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import distinct
 from fl_chaincode.records import Model, Opening, Settlement
 from fl_chaincode.responses import ScoredRound
-
-MEAN = "mean over the validators, weighted by their held-out records"
-MEDIAN = "median of the validators"
 
 
 @dataclass(frozen=True)
@@ -64,16 +61,6 @@ class RoundMetrics:
             for name, pairs in weighted.items()
             if pairs
         }
-
-    @property
-    def shown(self) -> Mapping[str, float]:
-        """The metrics to display: the validators' weighted mean, or their median if record counts are unknown."""
-        return self.mean or self.median
-
-    @property
-    def label(self) -> str:
-        """The caption that says whether the displayed metrics are the mean or the median over the validators."""
-        return MEDIAN if self.examples is None else MEAN
 
     def range(self, name: str) -> tuple[float, float]:
         """Return the lowest and highest value of a metric among the validators; the median twice if none is known."""

@@ -138,7 +138,7 @@ class History(PrintableTable, list[dict[str, Any]]):
         self._task = task
 
     def plot(self, metric: str | None = None) -> Axes:
-        """Plot a metric over the task's rounds, as the validators' mean and range, and return matplotlib's axes.
+        """Plot a metric over the task's rounds, as the validators' median and range, and return matplotlib's axes.
 
         Args:
             metric: The metric's name, such as `loss`; if None, one is chosen automatically.
@@ -155,8 +155,8 @@ class History(PrintableTable, list[dict[str, Any]]):
 
     def _notes(self) -> Sequence[str]:
         """Return the sentence below the table that says how several validators' metrics were combined, if any were."""
-        labels = {measured.label for row in self if len((measured := metrics_of_row(row)).validators) > 1}
-        return [f"Metrics: the {' or the '.join(sorted(labels))}; in brackets, the range."] if labels else []
+        is_combined = any(len(row.get("validators", ())) > 1 for row in self)
+        return ["Metrics: the median of the validators; in brackets, the range."] if is_combined else []
 
 
 @dataclass(frozen=True)
@@ -256,7 +256,7 @@ def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
         for name, value in row.items()
         if not isinstance(value, Mapping)
     }
-    for name, value in measured.shown.items():
+    for name, value in measured.median.items():
         lowest, highest = map(metric_text, measured.range(name))
         cells[name] = metric_text(value) + (f" ({lowest} to {highest})" if len(measured.validators) > 1 else "")
     if measured.examples is not None:

@@ -15,7 +15,6 @@ WIDTH, HEIGHT = 640, 270
 LEFT, RIGHT, TOP, BOTTOM = 56, 10, 34, 46
 COLOURS = 8
 """How many lines can have different colours."""
-_MEAN, _MEDIAN = "weighted mean", "median"
 
 
 @dataclass(frozen=True)
@@ -65,7 +64,6 @@ class Plot:
     up: tuple[Tick, ...]
     guess: Tick | None = None
     guess_name: str = "simplest guess"
-    overall: str = _MEDIAN
 
 
 @dataclass(frozen=True)
@@ -73,14 +71,12 @@ class Sparkline:
     """A small curve without axes.
 
     Attributes:
-        overall: The name of the statistic that the curve shows: the weighted mean or the median.
         path: Its SVG path, in a box of 100 by 30.
         first: The text of its first value.
         last: The text of its newest value.
     """
 
     metric: str
-    overall: str
     path: str
     first: str
     last: str
@@ -96,7 +92,7 @@ def plots(
     first_metric: str = "",
     order: Sequence[str] = (),
 ) -> list[Plot]:
-    """Return a line chart over rounds for each metric, with a line for each validator and one for all combined.
+    """Return a line chart over rounds for each metric, with a line for each validator and one for their median.
 
     Args:
         measured: The metrics that the validators measured, by round.
@@ -104,63 +100,49 @@ def plots(
         first_metric: The metric of the first chart. The chart of the loss comes next.
         order: Organisations by MSP ID, so that each has the same colour in all charts.
     """
-    (overall, label), digits = _overall_curves(measured), _decimals_for_metrics(measured)
+    overall, digits = _median_curves(measured), _decimals_for_metrics(measured)
     return [
-        replace(
-            _line_chart(
-                metric, {"": overall[metric], **_validator_curves(measured, metric)}, guesses.get(metric), digits, order
-            ),
-            overall=label,
+        _line_chart(
+            metric, {"": overall[metric], **_validator_curves(measured, metric)}, guesses.get(metric), digits, order
         )
         for metric in _metrics_in_display_order(overall, first_metric)
     ]
 
 
 def comparison_plots(tasks: Mapping[str, Mapping[int, RoundMetrics]]) -> list[Plot]:
-    """Return a chart for each metric with one line for each task, from each task's measurements by its ID.
-
-    A mean is not compared with a median: if one task lacks the weighted mean of its validators' metrics, all lines show
-    the validators' median.
-    """
-    is_mean = all(metrics.mean for measured in tasks.values() for metrics in measured.values())
-    overall = {task: _overall_curves(measured, is_mean=is_mean)[0] for task, measured in tasks.items()}
+    """Return a chart for each metric with one line for each task, from each task's measurements by its ID."""
+    overall = {task: _median_curves(measured) for task, measured in tasks.items()}
     names = {metric for curves in overall.values() for metric in curves}
     digits, charts = max(map(_decimals_for_metrics, tasks.values())), []
     for metric in _metrics_in_display_order(names, main_metric(names) if names else ""):
         curves = {task: curves[metric] for task, curves in overall.items() if metric in curves}
         plot = _line_chart(metric, curves, None, digits, tuple(tasks))
         lines = tuple(replace(line, msp_id="", task=line.msp_id) for line in plot.lines)
-        charts.append(replace(plot, lines=lines, overall=_MEAN if is_mean else _MEDIAN))
+        charts.append(replace(plot, lines=lines))
     return charts
 
 
 def sparkline(measured: Mapping[int, RoundMetrics]) -> Sparkline | None:
     """Return a small chart without axes of a task's main metric over rounds; None if nothing has been measured."""
-    (overall, label), digits = _overall_curves(measured), _decimals_for_metrics(measured)
+    overall, digits = _median_curves(measured), _decimals_for_metrics(measured)
     if not overall:
         return None
-    metric = curve_metric(overall, is_counted=label == _MEAN)
+    metric = curve_metric(overall, is_counted=all(metrics.examples for metrics in measured.values()))
     rounds, values = zip(*overall[metric], strict=True)
     across, low, height = max(1, rounds[-1] - rounds[0]), min(values), max(values) - min(values)
     points = [
         f"{100 * (round_ - rounds[0]) / across:.1f} {30 * (1 - (value - low) / height) if height else 15:.1f}"
         for round_, value in overall[metric]
     ]
-    return Sparkline(metric, label, _svg_path(points), figure(values[0], digits), figure(values[-1], digits))
+    return Sparkline(metric, _svg_path(points), figure(values[0], digits), figure(values[-1], digits))
 
 
-def _overall_curves(measured: Mapping[int, RoundMetrics], *, is_mean: bool = True) -> tuple[dict[str, _Points], str]:
-    """Return each metric's curve over rounds, combined across validators, and the name of the statistic used.
-
-    The statistic is the weighted mean if `is_mean` is set and every round has one, and otherwise the median.
-    """
-    means = {number: metrics.mean for number, metrics in measured.items()}
-    is_mean = is_mean and all(means.values())
+def _median_curves(measured: Mapping[int, RoundMetrics]) -> Mapping[str, _Points]:
     curves: dict[str, list[tuple[int, float]]] = {}
     for number, metrics in measured.items():
-        for metric, value in (means[number] if is_mean else metrics.median).items():
+        for metric, value in metrics.median.items():
             curves.setdefault(metric, []).append((number, value))
-    return {**curves}, _MEAN if is_mean else _MEDIAN
+    return curves
 
 
 def _validator_curves(measured: Mapping[int, RoundMetrics], metric: str) -> dict[str, _Points]:

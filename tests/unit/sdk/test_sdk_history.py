@@ -11,7 +11,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.aggregation.millionths import encode_metrics, is_capped, metric_values
 from fabric_fl.coordinator import watch
 from fabric_fl.learning import ModelDescription, TrainResult, describe_mlp
-from fabric_fl.reporting.history import MEDIAN, round_metrics
+from fabric_fl.reporting.history import round_metrics
 from fabric_fl.scoring.rounding import rounded_metrics
 from fl_chaincode.records import Opening, Settlement
 
@@ -48,17 +48,17 @@ def test_history_has_each_validator_and_the_accuracy_on_all_held_out_records(une
     assert {name: (each["accuracy"], each["examples"]) for name, each in row["validators"].items()} == {
         name: (pytest.approx(hits.mean(), abs=1e-6), len(hits)) for name, hits in right.items()
     }
-    assert f"{pooled:.4f} ({own[0]:.4f} to {own[2]:.4f})" in str(uneven.history).splitlines()[2]
+    assert f"{own[1]:.4f} ({own[0]:.4f} to {own[2]:.4f})" in str(uneven.history).splitlines()[2]
     frame = network["South"].history("uneven")
     assert list(frame.loc[2, ["accuracy_mean", "accuracy_min"]]) == pytest.approx([pooled, own[0]], abs=1e-6)
 
 
-def test_history_plots_the_mean_and_the_range(uneven):
+def test_history_plots_the_median_and_the_range(uneven):
     pyplot = pytest.importorskip("matplotlib.pyplot")
     axes = uneven.history.plot("loss")
     pyplot.close(axes.figure)
 
-    assert list(axes.lines[0].get_ydata()) == [row["mean"]["loss"] for row in uneven.history]
+    assert list(axes.lines[0].get_ydata()) == [row["loss"] for row in uneven.history]
     assert len(axes.collections) == 1
     with pytest.raises(FabricFLError, match="measured by auc"):
         uneven.history.plot("auc")
@@ -89,7 +89,7 @@ def test_without_numbers_of_records_there_is_no_mean_and_late_openings_do_not_co
     openings = [Opening("task", 1, name, "", {}, {"loss": loss}) for name, loss in losses.items()]
     measured = round_metrics([settled], openings)[1]
 
-    assert (measured.mean, measured.shown, measured.label) == ({}, {"loss": 0.2}, MEDIAN)
+    assert (measured.mean, measured.median) == ({}, {"loss": 0.2})
     assert measured.range("loss") == (0.2, 0.5)
 
 

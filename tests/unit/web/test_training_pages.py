@@ -118,12 +118,17 @@ def curves(pages, path, metric):
 
 
 @pytest.mark.parametrize("path", ["/tasks/first", "/tasks/first/report"])
-def test_the_bold_line_is_the_mean_weighted_by_records_and_the_headline_explains_its_median(pages, path):
-    *own, mean = curves(pages, path, "Accuracy")
+def test_the_bold_line_and_the_headline_give_the_same_median(pages, path):
+    *own, median = curves(pages, path, "Accuracy")
 
     assert own == ["0.81 0.82 0.83", "0.91 0.92 0.93", "0.11 0.12 0.13"]
-    assert [float(value) for value in mean.split()] == pytest.approx([0.485, 0.495, 0.505], abs=0.0051)
+    assert median == "0.81 0.82 0.83"
     assert re.search(r"right for 83 of 100 .* or the lower of the two middle values", read(pages, path))
+
+
+@pytest.mark.parametrize("path", ["/", "/training"])
+def test_lists_of_tasks_give_the_accuracy_of_the_headline(pages, path):
+    assert "Accuracy 0.83 of the newest model, at first 0.81" in read(pages, path)
 
 
 def test_a_long_task_is_drawn_from_its_first_to_its_newest_round(uncached, monkeypatch):

@@ -143,7 +143,7 @@ def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
 
 
 def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | None = None) -> Axes:
-    """Plot a metric over a task's models: the validators' mean and range, and a naive baseline if one is known.
+    """Plot a metric over a task's models: the validators' median and range, and a naive baseline if one is known.
 
     Args:
         task: The task's record.

@@ -82,4 +82,4 @@ class LearningUnavailableError(LearningError):
     """A library that the model needs, such as TensorFlow Federated or PyTorch, is missing or cannot run here."""
 
     code = "FL-LEARN-PLATFORM"
-    remedy = "Train on Linux x86-64 with Python 3.11, or with NumpyTrainer or a custom trainer."
+    remedy = "Use Linux x86-64 with Python 3.11. Elsewhere, train with numpy or your own code, and export to .flmodel."

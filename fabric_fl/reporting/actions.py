@@ -201,14 +201,14 @@ def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
     """Return the `participant run` command line with which an organisation takes part in a task.
 
     It has placeholders for the data files that the task needs. For a preliminary task that only counts records, it
-    names the main task, because one command runs both. If the task's model needs the user's own training program, the
-    result is `python PROGRAM.py`.
+    names the main task, because one command runs both. If organisations train with their own code, the result is the
+    Python call that takes part; if they need a custom trainer, it is `python PROGRAM.py`.
     """
     kind = task["model"]["kind"]
     name = question_name(task["id"], kind, task.get("data"))
     brings = required_input(task, me)
     if brings == PROGRAM:
-        return PROGRAM
+        return f'me.train("{name}", data, model=…, fit=…, evaluate=…)' if kind_of(kind).own_code else PROGRAM
     given = {
         NOTHING: (),
         LOG: ("--log", "FILE.npz"),

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from fabric_fl._text import count_of
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.masked_weights import MaskedTasks
@@ -20,6 +21,7 @@ from fl_chaincode.codec import Record
 from fl_chaincode.records import Budget, Declaration, Exchange, Opening, Participant, Reveal, Task, Validation
 
 EVERYBODY = "all members"
+_UNCOUNTED = "of a model on records that were held out"
 CALLS: Mapping[type[Record], tuple[str, ...]] = {
     Reveal: ("updates:Reveal", "updates:Publish"),
     Exchange: ("exchanges:Post",),
@@ -77,9 +79,8 @@ def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure
     """
     updates = _group_by_task(ledger.records(Reveal, {"participant": msp_id}))
     messages = _group_by_task(ledger.records(Exchange, {"organisation": msp_id}))
-    measured = _group_by_task(
-        opening for opening in ledger.records(Opening, {"organisation": msp_id}) if opening.metrics
-    )
+    opened = [opening for opening in ledger.records(Opening, {"organisation": msp_id}) if opening.metrics]
+    measured, counted = _group_by_task(opened), {each.task for each in opened if NUM_EXAMPLES in each.metrics}
     checked = _group_by_task(ledger.records(Validation, {"participant": msp_id}))
     everything = list(ledger.tasks())
     # Without held-out records, an analysis's only metric is the change in the shared coefficients: no disclosure.
@@ -98,7 +99,7 @@ def disclosures(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure
         evaluations = [
             _with_count_phrase(
                 *(measured.get(task.id, ()), "measurement"),
-                "of a model on records that were held out, with their number",
+                "of a model on records that were held out, with their number" if task.id in counted else _UNCOUNTED,
             ),
             _with_count_phrase(checked.get(task.id, ()), "check", "of the model on your records, in rounded numbers"),
         ]

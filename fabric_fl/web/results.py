@@ -17,6 +17,7 @@ from fabric_fl.analyses.text.validation_text import checked_by_others
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.models.model_file import can_predict, example_record
+from fabric_fl.learning.numpy_trainer import KIND as NUMPY
 from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
@@ -172,9 +173,9 @@ def use_command(task: Mapping[str, Any]) -> str:
     name, kind = task["id"], kind_of(task["model"]["kind"])
     if can_predict(task) and not kind.results:
         return f"fabric-fl models predict {name} --data FILE.csv --out predictions.csv"
-    useful = {
-        name: form for name, form in kind.exports.items() if not form.code and (name != "file" or can_predict(task))
-    }
+    # The members of a numpy task may lack TensorFlow, which its export for Keras needs.
+    is_file_useful = can_predict(task) or task["model"]["kind"] == NUMPY
+    useful = {name: form for name, form in kind.exports.items() if not form.code and (name != "file" or is_file_useful)}
     suffix = next((form.suffix for form in useful.values() if form.suffix), "")
     if suffix:
         return f"fabric-fl models export {name} --out {name}{suffix}"

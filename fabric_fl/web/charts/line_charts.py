@@ -52,7 +52,6 @@ class Plot:
         better: "more" or "less": the direction in which the metric improves.
         guess: The metric's value for the simplest guess, drawn as a baseline; None if it is unknown.
         guess_name: What the legend calls the baseline.
-        overall: What the legend calls the line of all organisations together.
     """
 
     metric: str

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fabric_fl.reporting.actions import TABLE, required_input
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.queries import questions as stages
 from fabric_fl.web.queries.questions import QuestionLine
@@ -126,7 +127,8 @@ def pending_action(view: View, line: QuestionLine) -> PendingAction | None:
         if name in own.stuck:
             return PendingAction("Your organisation's part has stopped.", "See why", part)
         if me in progress.missing and me not in progress.declined and name not in own.begun:
-            return PendingAction("", "Add your table", part)
+            needs_table = required_input(Question(view.ledger, name).current.to_json(), me) == TABLE
+            return PendingAction("", "Add your table" if needs_table else "Take part", part)
     return None
 
 

@@ -20,6 +20,7 @@ from fabric_fl.cli.support.lazy import handle_errors
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.verify_output import rounds_phrase, verified_rows, verified_value
+from fabric_fl.ledger.display_names import called, joined
 
 _FAILED = 4  # the exit code if the audit could not be made
 _INTERRUPTED = 130
@@ -201,7 +202,13 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
                 shutil.copyfile(state_path(rebuilt_file), state_file)
     # `j` is the model's number. `kept` says why a round left the model unchanged, and is otherwise empty.
     rows = [
-        (rebuilt.number, rebuilt.j, rebuilt.committed[:16], rebuilt.rebuilt[:16], rebuilt.kept or rebuilt.included)
+        (
+            rebuilt.number,
+            rebuilt.j,
+            rebuilt.committed[:16],
+            rebuilt.rebuilt[:16],
+            rebuilt.kept or joined(", ", map(called, rebuilt.included)),
+        )
         for rebuilt in rounds
     ]
     value = {

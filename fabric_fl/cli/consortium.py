@@ -8,8 +8,10 @@ import click
 
 from fabric_fl.cli import consortium_members
 from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.names import with_names
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.ledger.display_names import called, organisations
 from fl_chaincode.member_records import ADD, CANCEL, MOTIONS, ON_THE_CHANNEL
 
 _BY_VOTES = tuple(kind for kind in MOTIONS if kind not in ON_THE_CHANNEL)
@@ -38,7 +40,7 @@ def init(profile: Path, out: Output) -> None:
     """
     with open_session(profile) as session:
         record = session.ledger.init_consortium()
-    out.text(f"The consortium's members are {', '.join(record.organisations)}.", record.to_json())
+    out.text("The consortium's members are " + organisations(record.organisations) + ".", record.to_json())
 
 
 @consortium.command()
@@ -48,7 +50,7 @@ def show(profile: Path, out: Output) -> None:
     """Show the members and their majority."""
     with open_session(profile, is_tolerant=True) as session:
         record = session.ledger.consortium()
-    rows = [(organisation,) for organisation in record.organisations]
+    rows = [(with_names(called(msp_id)),) for msp_id in record.organisations]
     out.table((f"MEMBERS ({record.majority} are a majority)",), rows, record.to_json())
 
 
@@ -97,8 +99,9 @@ def motions(profile: Path, out: Output) -> None:
         listed = session.ledger.motions()
     rows = [
         (
-            *(motion.request_id, motion.kind, motion.subject, motion.votes),
-            *("carried" if motion.carried else "open", motion.against),
+            *(motion.request_id, motion.kind, motion.subject if motion.kind == CANCEL else called(motion.subject)),
+            *(organisations(motion.votes), "carried" if motion.carried else "open"),
+            organisations(motion.against or ()),
         )
         for motion in listed
     ]

@@ -92,8 +92,8 @@ def leave(yes: bool, profile: Path, out: Output) -> None:
             click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
         members.leave()
         done = actions.withdraw(session.ledger, session.msp_id, settings.private, settings.store)
-    text = (
-        f"{done.message} It is removed from the channel when a majority has run `fabric-fl consortium dismiss "
+    text = done.message + (
+        " It is removed from the channel when a majority has run `fabric-fl consortium dismiss "
         f"{session.msp_id}`. Then `fabric-fl network down` ends your part."
     )
     out.text(text, done.record.to_json())

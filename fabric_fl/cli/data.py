@@ -514,18 +514,17 @@ def preview(
 @with_output
 def sent(profile: Path, out: Output) -> None:
     """List everything that your organisation has sent, when, and who could read it."""
+    from fabric_fl.cli.support.names import with_names
     from fabric_fl.cli.support.session import open_session
-    from fabric_fl.ledger.display_names import named
     from fabric_fl.reporting.disclosure_log import by_history, disclosures, format_span
 
     with open_session(profile, is_tolerant=True) as session:
         sent = disclosures(session.ledger, session.msp_id, by_history(session.ledger))
-        names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
     lines = []
     for each in sent:
         what = [f"  {format_span(when)}  {what}" for what, when in zip(each.what, each.when, strict=True)]
         lines += [each.task or "for all tasks", *(what or ["  nothing"])]
-        lines += [f"  - {named(clause, names)}" for clause in each.readers]
+        lines += [f"  - {with_names(clause)}" for clause in each.readers]
     value = [
         {"task": each.task or None, "what": each.what, "when_ms": each.when, "readers": [*map(str, each.readers)]}
         for each in sent

@@ -11,6 +11,7 @@ from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import wallet_of, with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.ledger.display_names import called
 
 if TYPE_CHECKING:
     from fl_chaincode.records import Offer
@@ -145,7 +146,7 @@ def volumes(profile: Path, out: Output) -> None:
         for currency, traded in sorted(sums["offers"].items())
     ]
     rows += [
-        (service, provider, sold["orders"], sold["tokens"], None)
+        (service, called(provider), sold["orders"], sold["tokens"], None)
         for provider, services in sorted(sums["orders"].items())
         for service, sold in sorted(services.items())
     ]
@@ -156,6 +157,6 @@ def _offer_table_row(offer: Offer) -> tuple[object, ...]:
     from fabric_fl.ledger.money import in_major_units
 
     return (
-        *(offer.seller, offer.request_id, offer.amount, in_major_units(offer.price, offer.currency), offer.currency),
-        *(offer.status, offer.buyer, offer.reference, offer.ended_by),
+        *(called(offer.seller), offer.request_id, offer.amount, in_major_units(offer.price, offer.currency)),
+        *(offer.currency, offer.status, called(offer.buyer or ""), offer.reference, offer.ended_by),
     )

@@ -11,6 +11,7 @@ import click
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.ledger.display_names import called, organisations
 
 
 @click.group(cls=Group)
@@ -53,6 +54,6 @@ def rehearse(task: str, wait: int, profile: Path, out: Output) -> None:
         "wrong": dict(rehearsal.wrong),
     }
     if rehearsal.wrong:
-        out.table(("WHO", "WHY"), list(rehearsal.wrong.items()), value)
+        out.table(("WHO", "WHY"), [(called(msp_id), why) for msp_id, why in rehearsal.wrong.items()], value)
         sys.exit(1)
-    out.text(f"The masks of {', '.join(rehearsal.group)} cancel: all members mask correctly.", value)
+    out.text("The masks of " + organisations(rehearsal.group) + " cancel: all members mask correctly.", value)

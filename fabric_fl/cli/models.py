@@ -25,6 +25,7 @@ from fabric_fl.cli.support.saved_data_args import SavedDataOptions
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.learning.model_kind import Export
 from fabric_fl.learning.registry import export_forms, export_of, kind_of
+from fabric_fl.ledger.display_names import organisations
 from fabric_fl.plugins import import_object
 
 if TYPE_CHECKING:
@@ -49,7 +50,10 @@ def list_(task: str, profile: Path, out: Output) -> None:
     with open_session(profile, is_tolerant=True) as session:
         listed = session.ledger.models(session.ledger.task(task).id)
     # `j` is the model's number, and `included` the organisations whose updates it contains.
-    rows = [(model.j, model.round, model.included, model.attested_by, model.digest[:16]) for model in listed]
+    rows = [
+        (model.j, model.round, organisations(model.included), organisations(model.attested_by), model.digest[:16])
+        for model in listed
+    ]
     out.table(("NUMBER", "ROUND", "UPDATES OF", "ATTESTED BY", "DIGEST"), rows, [model.to_json() for model in listed])
 
 
@@ -62,7 +66,8 @@ def latest(task: str, profile: Path, out: Output) -> None:
     with open_session(profile, is_tolerant=True) as session:
         model = session.ledger.latest_model(task)
     record = model.to_json()
-    out.table(("FIELD", "VALUE"), [(label(name), value) for name, value in record.items() if name != "schema"], record)
+    shown = record | {"included": organisations(model.included), "attested_by": organisations(model.attested_by)}
+    out.table(("FIELD", "VALUE"), [(label(name), value) for name, value in shown.items() if name != "schema"], record)
 
 
 @models.command(hidden=True)

@@ -11,6 +11,7 @@ from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import wallet_of, with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.ledger.display_names import called
 
 if TYPE_CHECKING:
     from fl_chaincode.records import Order
@@ -101,6 +102,6 @@ def list_(buyer: str | None, provider: str | None, status: str | None, profile: 
 
 def _order_table_row(order: Order) -> tuple[object, ...]:
     return (
-        *(order.buyer, order.request_id, order.provider, order.service, order.quantity),
+        *(called(order.buyer), order.request_id, called(order.provider), order.service, order.quantity),
         *(order.amount, order.status, order.ended_by, order.job),
     )

@@ -13,6 +13,7 @@ from fabric_fl.cli.support.files import require_files
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import runnable
 from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.ledger.display_names import joined
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
@@ -181,11 +182,11 @@ def revoke(purpose: str, number: int, profile: Path, out: Output) -> None:
 
 
 def _print_outcome(done: ActionResult[Record], out: Output) -> None:
-    lines = [str(done.message)]
+    lines = [done.message]
     for sentence, command in done.notices:
         lines += [sentence] if sentence else []
         lines += [f"  {runnable(command)}"] if command else []
-    out.text("\n".join(lines), done.record.to_json())
+    out.text(joined("\n", lines), done.record.to_json())
 
 
 @click.command()

@@ -11,6 +11,7 @@ from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.display_names import called
 
 _COLUMNS = ("PROVIDER", "VERSION", "SERVICE", "TOKENS", "DESCRIPTION")
 
@@ -51,7 +52,7 @@ def show(provider: str | None, profile: Path, out: Output) -> None:
         provider = provider and session.msp_id_of(provider)
         price_lists = [session.ledger.prices(provider)] if provider else list(session.ledger.records(PriceList))
     rows = [
-        (prices.provider, prices.version, service, price, prices.description)
+        (called(prices.provider), prices.version, service, price, prices.description)
         for prices in price_lists
         for service, price in sorted(prices.services.items())
     ]

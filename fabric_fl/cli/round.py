@@ -16,9 +16,10 @@ import click
 from fabric_fl.aggregation.millionths import ERROR_METRICS, NUM_EXAMPLES, examples_in, is_capped, metric_values
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.live_output import LiveLines
+from fabric_fl.cli.support.names import echo, with_names
 from fabric_fl.cli.support.output import Output, with_decimals, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
-from fabric_fl.ledger.display_names import joined, named, organisations
+from fabric_fl.ledger.display_names import joined, organisations
 
 if TYPE_CHECKING:
     from fabric_fl.coordinator import RoundProgress
@@ -47,7 +48,7 @@ def list_(task: str, profile: Path, out: Output) -> None:
         return
     for round_ in rounds:
         if round_.refused:
-            click.echo(f"Round {round_.round}: {round_.refused}.")
+            echo(f"Round {round_.round}: " + round_.refused + ".")
     if note := rounding_note(record, {name for round_ in rounds for name in round_.values}):
         click.echo(note)
 
@@ -74,7 +75,6 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
 
         managers.append(libraries().tff.program.TensorBoardReleaseManager(tensorboard))
     with open_session(profile) as session:
-        names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
         lines = LiveLines()
         for progress in watch_and_release(session.ledger, task, managers):
             if out.is_json:
@@ -82,7 +82,7 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
             else:
                 lines.show(
                     progress.round,
-                    named(_short_status_line(progress) if lines.is_live else _full_status_line(progress), names),
+                    with_names(_short_status_line(progress) if lines.is_live else _full_status_line(progress)),
                 )
 
 
@@ -94,7 +94,7 @@ def _round_table_row(progress: RoundProgress) -> tuple[object, ...]:
             progress.round,
             progress.j,
             progress.status,
-            progress.selected,
+            organisations(progress.selected),
             len(progress.submitted),
             len(progress.revealed),
         ),

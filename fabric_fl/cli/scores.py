@@ -20,9 +20,11 @@ from fabric_fl.aggregation.millionths import NUM_EXAMPLES, decode_metrics
 from fabric_fl.cli.shapley import NEWEST, show_values
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.files import require_files
+from fabric_fl.cli.support.names import echo, with_names
 from fabric_fl.cli.support.output import Output, aligned, with_decimals, with_output
 from fabric_fl.cli.support.printed_commands import runnable
 from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.ledger.display_names import called, joined
 
 if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
@@ -34,7 +36,7 @@ if TYPE_CHECKING:
     from fl_chaincode.records import Settlement, Task
 
 _HEADINGS = {NUM_EXAMPLES: "EXAMPLES"}
-_COLUMNS = ("MSP ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "CONTRIBUTION", "SCORES")
+_COLUMNS = ("ORGANISATION", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "CONTRIBUTION", "SCORES")
 _BARS = "▁▂▃▄▅▆▇█"
 _WIDTH = 50  # The most bars in a sparkline.
 
@@ -97,7 +99,7 @@ def scores(
     contributed = contributions(record, settlements)
     _show_totals(record, board, round_scores, contributed)
     if notes := (*left_out_notes(board.participants), *findings.notes):
-        click.echo("\n" + "\n".join(notes))
+        echo("", *notes)
     _show_refusals(refused)
     _show_curves(contributed)
     if settlements:
@@ -166,7 +168,9 @@ def _show_totals(
         )
         counts = ("",) * 4 if part is None else (part.selected, part.accepted, part.refused, part.missed)
         scored = ("", "") if total.contribution is None else (f"{total.contribution:.2f}", points(sum(marks)))
-        rows.append((msp_id, *counts, *scored, *((paid.training, paid.checking) if is_split else ()), paid.total))
+        rows.append(
+            (called(msp_id), *counts, *scored, *((paid.training, paid.checking) if is_split else ()), paid.total)
+        )
     headings = (*_COLUMNS, *(("TRAINING", "CHECKING") if is_split else ()), "PAID")
     click.echo("\n".join(aligned([headings, *rows])))
     notes = (
@@ -174,7 +178,7 @@ def _show_totals(
     )
     if not contributed.unscored and any(work.mark is None for settled in round_scores for work in settled.values()):
         notes.append("An update has no score if fewer than two others scored it.")
-    click.echo("\n" + "\n".join(notes))
+    echo("", *notes)
 
 
 def _show_refusals(refused: Sequence[Refusal]) -> None:
@@ -183,19 +187,20 @@ def _show_refusals(refused: Sequence[Refusal]) -> None:
     if last:
         click.echo("\nRefused updates:")
         for refusal in last.values():
-            click.echo(f"  {refusal}")
+            echo("  " + str(refusal))
 
 
 def _show_curves(contributed: Contributions) -> None:
-    curves, numbers = contributed.curves(), list(contributed.rounds)
+    curves = {with_names(called(msp_id), ids=False): curve for msp_id, curve in contributed.curves().items()}
+    numbers = list(contributed.rounds)
     if not curves or len(numbers) < 2:
         return
     shown = numbers[:: -math.ceil(len(numbers) / _WIDTH)][::-1]  # counted from the end, so that the newest is drawn
     click.echo(f"\nContribution from round {shown[0]} to {shown[-1]} ({_bar(0)} is 0, {_bar(1)} is 1, {_bar(2)} is 2):")
     width = max(map(len, curves))
-    for msp_id, curve in curves.items():
+    for name, curve in curves.items():
         bars = "".join(_bar(curve[number]) if number in curve else " " for number in shown)
-        click.echo(f"{msp_id:{width}}  {bars}  {curve[numbers[-1]]:.2f}")
+        click.echo(f"{name:{width}}  {bars}  {curve[numbers[-1]]:.2f}")
 
 
 def _bar(contribution: float) -> str:
@@ -217,7 +222,7 @@ def _show_rounds(
         for paid, settled in zip(settlements, round_scores, strict=True)
     ]
     click.echo("\nScore and payment in each round:")
-    click.echo("\n".join(aligned([("ROUND", "LOSS", "SHARE", *task.trainers), *rows])))
+    click.echo("\n".join(aligned([("ROUND", "LOSS", "SHARE", *map(called, task.trainers)), *rows])))
     if task.scoring.rule != "none":
         click.echo(f"\nThe calculation: {runnable(command_line('scores', task.id, '--explain', task.trainers[0]))}")
 
@@ -237,7 +242,7 @@ def _show_metrics(task: Task, j: int, measured: Mapping[str, Mapping[str, int]])
     values = {msp_id: decode_metrics(metrics) for msp_id, metrics in measured.items()}
     names = sorted({name for metrics in values.values() for name in metrics})
     rows = [
-        (msp_id, *(metric_text(name, metrics[name]) if name in metrics else "" for name in names))
+        (called(msp_id), *(metric_text(name, metrics[name]) if name in metrics else "" for name in names))
         for msp_id, metrics in values.items()
     ]
     click.echo(f"\nModel {j} on each validator's held-out records:")
@@ -260,4 +265,4 @@ def _explain_payment(ledger: FLLedger, task_id: str, msp_id: str, out: Output) -
         raise click.UsageError(f"{msp_id} does not take part in {task_id}. Its organisations are {named}.")
     rounds = list(pay_rounds(ledger, task, msp_id))
     value = {"task": task_id, "participant": msp_id, "rounds": [round_.to_json() for round_ in rounds]}
-    out.text("\n".join(explain(task, msp_id, rounds)), with_decimals(value))
+    out.text(with_names(joined("\n", explain(task, msp_id, rounds)), ids=False), with_decimals(value))

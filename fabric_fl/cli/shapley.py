@@ -11,6 +11,7 @@ import click
 
 from fabric_fl.cli.support.output import Output, aligned
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.display_names import organisations
 
 if TYPE_CHECKING:
     from fabric_fl.cli.support.session import Session
@@ -71,7 +72,7 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
         out.value(value)
         return
     click.echo(f"On {holdout.name}, round {round_.number} gained {points(round(gained))} points:\n")
-    rows = [(groups.get(name, name), points(round(share))) for name, share in shares.items()]
+    rows = [(organisations(groups.get(name, (name,))), points(round(share))) for name, share in shares.items()]
     for line in aligned([("GROUP" if groups else "UPDATE OF", "SHAPLEY VALUE"), *rows]):
         click.echo(line)
     click.echo(

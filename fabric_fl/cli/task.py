@@ -22,11 +22,12 @@ from fabric_fl.cli.fields import fields
 from fabric_fl.cli.support.accept_option import with_accept
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.names import with_names
 from fabric_fl.cli.support.output import Output, label, with_decimals, with_output
 from fabric_fl.cli.support.printed_commands import runnable
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.wait_for_counts import await_counts, missing_lines
-from fabric_fl.ledger.display_names import all_of
+from fabric_fl.ledger.display_names import all_of, called, joined, organisations
 
 if TYPE_CHECKING:
     from fabric_fl.coordinator import TaskDraft
@@ -126,11 +127,10 @@ def _print_created_task(created: Task, out: Output, noise: str = "", read: Itera
     from fabric_fl.reporting.validators import trust_notice
     from fabric_fl.reporting.visibility import who_reads
 
-    readers = "; ".join(read or who_reads(created))
+    readers = joined("; ", read or who_reads(created))
     begins = "starts when these have joined:" if created.joined else "is open for"
-    text = f"Task {created.id} {begins} {', '.join(created.trainers)}. In this task, {readers}."
-    text += f" {trust_notice(created)}. {noise}"
-    out.text(text.rstrip(), created.to_json())
+    text = f"Task {created.id} {begins} " + organisations(created.trainers) + ". In this task, " + readers + ". "
+    out.text(text + trust_notice(created) + f". {noise}".rstrip(), created.to_json())
 
 
 @task.command(name="next")
@@ -237,10 +237,10 @@ def list_(profile: Path, out: Output) -> None:
     for status in statuses:
         record = status.task
         if record.id in before_task:
-            rows.append((name_of(record), before_task[record.id], None, record.sponsor, None))
+            rows.append((name_of(record), before_task[record.id], None, called(record.sponsor), None))
         elif name_of(record) == record.id:
             state = f"{status.state}, diverges" if record.id in diverging else status.state
-            rows.append((record.id, state, f"{status.head.j}/{record.rounds}", record.sponsor, record.budget))
+            rows.append((record.id, state, f"{status.head.j}/{record.rounds}", called(record.sponsor), record.budget))
     _print_notes(f"A newer version has created {task.id}. To take part, upgrade fabric-fl." for task in newer)
     value = [
         {
@@ -262,7 +262,6 @@ def list_(profile: Path, out: Output) -> None:
 def show(task: str, every: bool, profile: Path, out: Output) -> None:
     """Show the state and settings of TASK, or of its initial counts if it has not been created yet."""
     from fabric_fl.learning.registry import kind_of
-    from fabric_fl.ledger.display_names import all_of, named
     from fabric_fl.ledger.waiting import Stopped, declined, waits_or_stop
     from fabric_fl.ledger.weights import Weights
     from fabric_fl.reporting.best_model import best_model
@@ -277,7 +276,6 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         status = session.ledger.status(task)
         groups = Weights(session.ledger, task).of(status.round)
         best = None if kind_of(status.task.model.kind).is_analysis else best_model(session.ledger.scores(task))
-        names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
         noise = privacy_sentences(session.ledger, status.task)
         pending = waits_or_stop(session.ledger, status)
         stop = next((wait for wait in pending if isinstance(wait, Stopped)), None)
@@ -311,7 +309,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     if left:
         stuck = (all_of(left) + (" does" if len(left) == 1 else " do") + " not take part.", *stuck)
     for line in _summary_lines(status, best, noise, (*("It " + str(wait) + "." for wait in pending), *stuck), revoked):
-        click.echo(line if line.startswith(_COMMAND) else named(line, names))
+        click.echo(line if line.startswith(_COMMAND) else with_names(line))
 
 
 @task.command()
@@ -373,7 +371,7 @@ def validators(task: str, profile: Path, out: Output) -> None:
         present = session.ledger.electorate(task)
     votes = {vote.organisation: vote for vote in present.votes}
     rows = [
-        (msp_id, f"{', '.join(votes[msp_id].validators)} with q = {votes[msp_id].q}" if msp_id in votes else None)
+        (called(msp_id), (vote := votes.get(msp_id)) and organisations(vote.validators) + f" with q = {vote.q}")
         for msp_id in present.validators
     ]
     value = {"task": task, "term": present.term, "validators": list(present.validators), "q": present.q}

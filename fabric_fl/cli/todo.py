@@ -15,9 +15,11 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl.cli.support.names import with_names
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import QUERIED_PROFILE, open_session, with_profile
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.display_names import organisations
 
 if TYPE_CHECKING:
     from fabric_fl.reporting.nextstep import Step
@@ -30,12 +32,12 @@ _VARIABLE = "FABRIC_FL_PROFILE"
 @with_output
 def todo(profile: Path, out: Output) -> None:
     """Show the next steps, who takes them, why, and the commands."""
-    steps, names, me = _steps(profile)
+    steps, me = _steps(profile)
     click.get_current_context().find_root().meta.pop(
         QUERIED_PROFILE, None
     )  # Otherwise `last_line` would repeat the first step.
     value = [asdict(step) | {"who": list(step.who)} for step in steps]
-    out.text("\n".join(_format_steps(steps, names, me)) or "There is nothing to do.", value)
+    out.text("\n".join(_format_steps(steps, me)) or "There is nothing to do.", value)
 
 
 def last_line(profile: Path) -> None:
@@ -43,18 +45,18 @@ def last_line(profile: Path) -> None:
     if not (sys.stdout.isatty() and sys.stderr.isatty()):
         return
     try:
-        steps, names, me = _steps(profile)
+        steps, me = _steps(profile)
     except FabricFLError:  # The command has succeeded, so a missing hint is no error.
         return
     if steps and steps[0].must:
         click.echo(
-            f"Next{_addressee(steps[0], names, me)}: {_with_names(steps[0].what, names)}. {steps[0].command}",
+            f"Next{_addressee(steps[0], me)}: {with_names(steps[0].what)}. {steps[0].command}",
             err=True,
         )
 
 
-def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
-    """Return the next steps with runnable commands, all organisations' names, and this organisation's MSP ID."""
+def _steps(profile: Path) -> tuple[tuple[Step, ...], str]:
+    """Return the next steps with runnable commands, and this organisation's MSP ID."""
     from fabric_fl.jobs.lock import is_job_running
     from fabric_fl.reporting.nextstep import idle_seconds, next_steps
     from hlf.profile import ConnectionProfile
@@ -63,13 +65,11 @@ def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
     with open_session(profile) as session:
         me, ledger = session.msp_id, session.ledger
         steps = next_steps(ledger, me, runs=partial(is_job_running, private), quiet_s=partial(idle_seconds, ledger))
-        names = {participant.msp_id: participant.name for participant in ledger.tolerant().participants()}
     return (
         tuple(
             _complete_own_step(step, private, profile) if me in step.who else _complete_other_step(step)
             for step in steps
         ),
-        names,
         me,
     )
 
@@ -105,25 +105,19 @@ def _complete_own_step(step: Step, private: Path, profile: Path) -> Step:
     return replace(step, command=command)
 
 
-def _format_steps(steps: Sequence[Step], names: dict[str, str], me: str) -> list[str]:
+def _format_steps(steps: Sequence[Step], me: str) -> list[str]:
     lines = []
     for step in steps:
-        begins = f"Next{_addressee(step, names, me)}" if step.must else "You may"
+        begins = f"Next{_addressee(step, me)}" if step.must else "You may"
         lines += [
-            f"{begins}: {_with_names(step.what, names)}.",
-            f"  {_with_names(step.why, names)}",
+            f"{begins}: {with_names(step.what)}.",
+            f"  {with_names(step.why)}",
             f"  {step.command}",
         ]
     return lines
 
 
-def _addressee(step: Step, names: dict[str, str], me: str) -> str:
+def _addressee(step: Step, me: str) -> str:
     """Return ", for NAME" if a step is for other organisations, and "" if it is for this one."""
     others = [msp_id for msp_id in step.who if msp_id != me]
-    return "" if me in step.who else f", for {_with_names(' and '.join(others), names)}"
-
-
-def _with_names(text: str, names: dict[str, str]) -> str:
-    from fabric_fl.ledger.display_names import named
-
-    return named(text, names)
+    return "" if me in step.who else with_names(", for " + organisations(others, " and "))

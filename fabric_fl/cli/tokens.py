@@ -10,6 +10,7 @@ from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import wallet_of, with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.ledger.display_names import called
 
 
 @click.command()
@@ -25,8 +26,15 @@ def balances(profile: Path, out: Output) -> None:
         supply = session.ledger.supply()
         locked = sum(session.ledger.volumes()["locked"].values())  # held for open offers and orders
     escrow = supply - sum(held.values()) - locked  # the rest: tasks' reward budgets that are not paid out yet
-    rows = [*held.items(), ("in escrow", escrow), ("locked", locked), ("supply", supply)]
-    out.table(("MSP ID", "TOKENS"), rows, {"balances": held, "escrow": escrow, "locked": locked, "supply": supply})
+    rows = [
+        *((called(msp_id), tokens) for msp_id, tokens in held.items()),
+        ("in escrow", escrow),
+        ("locked", locked),
+        ("supply", supply),
+    ]
+    out.table(
+        ("ORGANISATION", "TOKENS"), rows, {"balances": held, "escrow": escrow, "locked": locked, "supply": supply}
+    )
 
 
 @click.group(cls=Group)
@@ -48,7 +56,7 @@ def balance(organisation: str | None, profile: Path, out: Output) -> None:
         if organisation:
             session.ledger.participant(owner)  # A misspelt name is an error, and not an empty account.
         held = session.ledger.balance(owner)
-    out.text(f"{organisation or owner} has {held} tokens.", {"organisation": owner, "balance": held})
+    out.text(called(owner) + f" has {held} tokens.", {"organisation": owner, "balance": held})
 
 
 @tokens.command()
@@ -98,8 +106,9 @@ def transfer(to: str, amount: int, request_id: str, profile: Path, out: Output) 
 def approve(spender: str, amount: int, expected: int, request_id: str, profile: Path, out: Output) -> None:
     """Allow SPENDER to spend AMOUNT of your organisation's tokens; 0 ends the allowance."""
     with open_session(profile) as session:
-        record = session.ledger.approve(request_id, session.msp_id_of(spender), amount, expected=expected)
-    out.text(f"{spender} may spend {amount} tokens (request {request_id}).", record.to_json())
+        spender = session.msp_id_of(spender)
+        record = session.ledger.approve(request_id, spender, amount, expected=expected)
+    out.text(called(spender) + f" may spend {amount} tokens (request {request_id}).", record.to_json())
 
 
 @tokens.command()
@@ -112,7 +121,8 @@ def allowance(owner: str, spender: str, profile: Path, out: Output) -> None:
     with open_session(profile) as session:
         owner, spender = session.msp_id_of(owner), session.msp_id_of(spender)
         amount = session.ledger.allowance(owner, spender)
-    out.text(f"{spender} may spend {amount} tokens of {owner}.", {"owner": owner, "spender": spender, "amount": amount})
+    text = called(spender) + f" may spend {amount} tokens of " + called(owner) + "."
+    out.text(text, {"owner": owner, "spender": spender, "amount": amount})
 
 
 @tokens.command(name="transfer-from")
@@ -125,5 +135,7 @@ def allowance(owner: str, spender: str, profile: Path, out: Output) -> None:
 def transfer_from(owner: str, to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
     """Pay AMOUNT of OWNER's tokens to TO, from the allowance that OWNER gave you."""
     with open_session(profile) as session:
-        record = wallet_of(session).transfer_from(session.msp_id_of(owner), session.msp_id_of(to), amount, request_id)
-    out.text(f"{amount} tokens of {owner} paid to {to} (request {request_id}).", record.to_json())
+        owner, to = session.msp_id_of(owner), session.msp_id_of(to)
+        record = wallet_of(session).transfer_from(owner, to, amount, request_id)
+    text = f"{amount} tokens of " + called(owner) + " paid to " + called(to) + f" (request {request_id})."
+    out.text(text, record.to_json())

@@ -107,8 +107,9 @@ def _skeleton(name: str) -> str:
 
 
 def _display_name(msp_id: str, names: Mapping[str, str], *, ids: bool) -> str:
-    name = names.get(msp_id)
-    return f"{name} ({msp_id})" if name and ids else name or msp_id
+    name = names.get(msp_id) or msp_id
+    has_id = name == msp_id or name.endswith(f" ({msp_id})")  # `distinct` may have added it.
+    return f"{name} ({msp_id})" if ids and not has_id else name
 
 
 def all_of(msp_ids: Sequence[str]) -> Sentence:

@@ -143,7 +143,7 @@ def test_a_committed_model_and_one_rebuilt_without_a_member_are_exported_as_plai
     assert json.loads(done.stdout) == {"task": TASK, "model": 2, "digest": digest, "file": newest}
     done = command(tasks, "audit", "replay", TASK, "--without", "Org3MSP", "--output", rebuilt)
     assert done.exit_code == 0, done.stderr
-    assert "Org1MSP,Org2MSP\n" in done.stdout
+    assert "Org1MSP, Org2MSP\n" in done.stdout
     assert {path.name for path in tmp_path.iterdir()} == {"newest.keras", "rebuilt.keras", "rebuilt.state.safetensors"}
     rows = np.eye(4, dtype=np.float32).tolist()
     expected = [[weight + BIAS_2] for weight in KERNEL_2]

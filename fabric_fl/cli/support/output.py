@@ -14,6 +14,8 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
+from fabric_fl.cli.support.names import echo, with_names
+
 F = TypeVar("F", bound=Callable[..., Any])
 
 _JSON = "fabric_fl.json"
@@ -47,7 +49,7 @@ class Output:
         if self.is_json:
             self.value(value)
         else:
-            click.echo(text)
+            echo(text)
 
     def value(self, value: Any) -> None:
         """Print a value to stdout as indented JSON."""
@@ -55,11 +57,11 @@ class Output:
 
     def line(self, text: str, value: Any) -> None:
         """Print one item of a stream of results: `text`, or in JSON mode `value` on a single line."""
-        click.echo(json.dumps(value, sort_keys=True, ensure_ascii=False) if self.is_json else text)
+        click.echo(json.dumps(value, sort_keys=True, ensure_ascii=False) if self.is_json else with_names(text))
 
 
 def aligned(rows: Sequence[Sequence[object]], width: int | None = None) -> list[str]:
-    """Format rows as lines of text with aligned columns.
+    """Format rows as lines of text with aligned columns, and with names for the marked MSP IDs.
 
     Args:
         rows: The table's rows, beginning with the headings.
@@ -103,7 +105,7 @@ def _format_cell(value: object) -> str:
         return "-"
     if isinstance(value, (list, tuple)):
         return ",".join(map(str, value)) or "-"
-    return str(value)
+    return with_names(value, ids=False) if isinstance(value, str) else str(value)
 
 
 def label(field: str) -> str:

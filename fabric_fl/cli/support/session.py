@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from fabric_fl.cli.support.names import names_from
 from fabric_fl.cli.support.printed_commands import remember
 
 if TYPE_CHECKING:
@@ -117,7 +118,8 @@ def open_session(profile: Path, *, is_tolerant: bool = False) -> Iterator[Sessio
     with connect(loaded) as gateway:
         network = gateway.network(settings.channel)
         ledger = FLLedger.on(network, settings.chaincode, patience=_PATIENCE_SECONDS)
-        yield _ConnectedSession(network, ledger.tolerant() if is_tolerant else ledger, loaded)
+        with names_from(ledger):
+            yield _ConnectedSession(network, ledger.tolerant() if is_tolerant else ledger, loaded)
     if (context := click.get_current_context(silent=True)) is not None:
         context.find_root().meta[QUERIED_PROFILE] = profile
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from shown_names import ONE, THREE, TWO, cells
 
 from fabric_fl import aggregation
 from fabric_fl.cli import main
@@ -153,14 +154,14 @@ def test_creating_a_task_publishes_its_model_and_locks_its_budget(call, created,
     balances = json.loads(call("balances", "--format", "json").stdout)
     held = {"Org1MSP": 10, "Org2MSP": 0, "Org3MSP": 0}
     assert balances == {"balances": held, "escrow": 90, "locked": 0, "supply": 100}
-    assert "in escrow  90" in call("balances").stdout
+    assert "in escrow     90" in call("balances").stdout
 
 
 def test_creating_the_same_task_again_changes_nothing(call, created, task_file):
     assert call("task", "create", task_file).stdout == (
-        "Task task-1 is open for Org1MSP, Org2MSP, Org3MSP. "
-        "In this task, updates are plain: Org1MSP, Org2MSP, Org3MSP can read each of them, never the data. "
-        "Org1MSP, Org2MSP, Org3MSP check it: any two of these three together can commit a wrong model.\n"
+        f"Task task-1 is open for {ONE}, {TWO}, {THREE}. "
+        f"In this task, updates are plain: {ONE}, {TWO}, {THREE} can read each of them, never the data. "
+        f"{ONE}, {TWO}, {THREE} check it: any two of these three together can commit a wrong model.\n"
     )
     assert created["Org1MSP"].balance("Org1MSP") == 10
 
@@ -206,7 +207,7 @@ def test_task_list_shows_status_models_creator_and_budget(call, created):
     header, row = call("task", "list").stdout.splitlines()
 
     assert header.split() == ["TASK", "STATUS", "MODELS", "CREATOR", "BUDGET"]
-    assert row.split() == ["task-1", "created", "0/1", "Org1MSP", "90"]
+    assert cells(row) == ["task-1", "created", "0/1", "Hospital 1", "90"]
 
 
 def test_a_task_is_shown_in_sentences(call, created):
@@ -241,9 +242,9 @@ def test_round_list_shows_the_state_of_each_round(call, committed):
     header, row = call("round", "list", "task-1").stdout.splitlines()
 
     assert header.split()[:3] == ["ROUND", "MODEL", "STATUS"]
-    number, j, status, selected, submitted, revealed, quorum, digest, metrics = row.split()
+    number, j, status, selected, submitted, revealed, quorum, digest, metrics = cells(row)
     assert (number, j, status, submitted, revealed, quorum) == ("1", "1", "committed", "3", "3", "3/2")
-    assert set(selected.split(",")) == set(ORGANISATIONS)
+    assert set(selected.split(", ")) == {"Hospital 1", "Hospital 2", "Hospital 3"}
     assert (digest, metrics) == ("a" * 12, "-")
 
 
@@ -279,8 +280,7 @@ def test_watch_misses_no_step_that_happens_between_its_reads(created):
 def test_scores_shows_median_scores_contributions_and_payments(call, settled):
     header, *rows = call("scores", "task-1").stdout.split("\n\n")[0].splitlines()
     assert header.split() == [
-        "MSP",
-        "ID",
+        "ORGANISATION",
         "SELECTED",
         "ACCEPTED",
         "REFUSED",
@@ -290,10 +290,10 @@ def test_scores_shows_median_scores_contributions_and_payments(call, settled):
         "PAID",
     ]
     # medians of the others' votes: 1, 1 and 2 millionths; 90 tokens as 1 : 1 : 2, below the cap of twice 30
-    assert [(row.split()[0], *row.split()[5:]) for row in rows] == [
-        ("Org1MSP", "0.75", "0.001", "23"),
-        ("Org2MSP", "0.75", "0.001", "22"),
-        ("Org3MSP", "1.50", "0.002", "45"),
+    assert [(cells(row)[0], *cells(row)[5:]) for row in rows] == [
+        ("Hospital 1", "0.75", "0.001", "23"),
+        ("Hospital 2", "0.75", "0.001", "22"),
+        ("Hospital 3", "1.50", "0.002", "45"),
     ]
     value = json.loads(call("scores", "task-1", "--format", "json").stdout)
     assert value["participants"]["Org3MSP"]["score"] == 2
@@ -342,11 +342,11 @@ def test_fetch_of_an_unavailable_model_leaves_no_file(call, committed, tmp_path)
 def test_tokens_are_issued_by_a_majority_and_transferred_once_a_request(call, clients):
     first = call("tokens", "issue", "Org2MSP", 50, "--request-id", "grant", organisation=1)
     second = call("tokens", "issue", "Org2MSP", 50, "--request-id", "grant", organisation=3)
-    assert first.stdout == "50 tokens, agreed by Org1MSP: not issued yet.\n"
-    assert second.stdout == "50 tokens, agreed by Org1MSP, Org3MSP: issued to Org2MSP.\n"
+    assert first.stdout == f"50 tokens, agreed by {ONE}: not issued yet.\n"
+    assert second.stdout == f"50 tokens, agreed by {ONE}, {THREE}: issued to {TWO}.\n"
 
     paid = call("tokens", "transfer", "Org1MSP", 20, "--request-id", "rent", organisation=2)
-    assert paid.stdout == "20 tokens paid to Org1MSP (request rent).\n"
+    assert paid.stdout == f"20 tokens paid to {ONE} (request rent).\n"
 
     balances = json.loads(call("balances", "--format", "json").stdout)["balances"]
     assert balances == {"Org1MSP": 20, "Org2MSP": 30, "Org3MSP": 0}
@@ -381,9 +381,9 @@ def test_plain_option_creates_an_unmasked_task_from_a_masked_file(call, clients,
     task_file.write_text(f"{text}masking: {{groups: 1}}\n")
 
     masked = call("task", "create", task_file).stdout
-    assert "members read only sums over Org1MSP, Org2MSP, Org3MSP" in masked
+    assert f"members read only sums over {ONE}, {TWO}, {THREE}" in masked
     task_file.write_text(task_file.read_text().replace("id: task-1", "id: task-2"))
-    assert "Org1MSP, Org2MSP, Org3MSP can read each of them" in call("task", "create", "--plain", task_file).stdout
+    assert f"{ONE}, {TWO}, {THREE} can read each of them" in call("task", "create", "--plain", task_file).stdout
     assert clients["Org1MSP"].task("task-2").masking is None
 
 

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from shown_names import ONE, THREE, TWO, cells
 
 from fabric_fl.ledger.records import RecordPage
 from fl_chaincode.records import Entry, Offer, Participant
@@ -33,11 +34,11 @@ def test_repeated_transfer_with_the_same_request_id_pays_once(call, rich):
 
 def test_an_allowance_is_approved_shown_and_spent(call, rich):
     approved = call("tokens", "approve", "Org2MSP", 50, "--expected", 0, "--request-id", "a1")
-    assert approved.stdout == "Org2MSP may spend 50 tokens (request a1).\n"
+    assert approved.stdout == f"{TWO} may spend 50 tokens (request a1).\n"
     spend = ("tokens", "transfer-from", "Org1MSP", "Org3MSP", 30, "--request-id", "s1")
     for _ in range(2):
-        assert call(*spend, organisation=2).stdout == "30 tokens of Org1MSP paid to Org3MSP (request s1).\n"
-    assert call("tokens", "allowance", "Org1MSP", "Org2MSP").stdout == "Org2MSP may spend 20 tokens of Org1MSP.\n"
+        assert call(*spend, organisation=2).stdout == f"30 tokens of {ONE} paid to {THREE} (request s1).\n"
+    assert call("tokens", "allowance", "Org1MSP", "Org2MSP").stdout == f"{TWO} may spend 20 tokens of {ONE}.\n"
     late = call("tokens", "approve", "Org2MSP", 5, "--expected", 50)
     assert late.stderr.splitlines() == [
         "error FL-TOKEN-EXPECTED: Org2MSP may spend 20 now, not 50",
@@ -50,19 +51,19 @@ def test_an_allowance_is_approved_shown_and_spent(call, rich):
 
 def test_compute_is_priced_ordered_and_paid(call, rich):
     published = call("prices", "publish", "gpu-hour=3", "cpu-hour=1", "--description", "A100", organisation=2)
-    assert published.stdout == "Price list 1 of Org2MSP published.\n"
+    assert published.stdout == f"Price list 1 of {TWO} published.\n"
     lines = call("prices", "show").stdout.splitlines()
-    assert [line.split()[:4] for line in lines[1:]] == [
-        ["Org2MSP", "1", "cpu-hour", "1"],
-        ["Org2MSP", "1", "gpu-hour", "3"],
+    assert [cells(line)[:4] for line in lines[1:]] == [
+        ["Hospital 2", "1", "cpu-hour", "1"],
+        ["Hospital 2", "1", "gpu-hour", "3"],
     ]
     assert call("prices", "show", "Org2MSP", "--format", "json").exit_code == 0
     place = ("orders", "place", "Org2MSP", "gpu-hour", 4, "train", "--request-id", "o1")
-    assert call(*place).stdout == "Order o1 of Org1MSP is placed: 4 gpu-hour of Org2MSP for 12 tokens.\n"
-    assert "locked     12" in call("balances").stdout
+    assert call(*place).stdout == f"Order o1 of {ONE} is placed: 4 gpu-hour of {TWO} for 12 tokens.\n"
+    assert "locked        12" in call("balances").stdout
     call("prices", "publish", "gpu-hour=9", organisation=2)
-    assert call(*place).stdout.startswith("Order o1 of Org1MSP is placed")  # at the price of before
-    assert call("orders", "confirm", "o1").stdout.startswith("Order o1 of Org1MSP is settled")
+    assert call(*place).stdout.startswith(f"Order o1 of {ONE} is placed")  # at the price of before
+    assert call("orders", "confirm", "o1").stdout.startswith(f"Order o1 of {ONE} is settled")
     assert value(call("balances", "--format", "json"))["balances"] == {"Org1MSP": 88, "Org2MSP": 12, "Org3MSP": 0}
     call("orders", "place", "Org2MSP", "gpu-hour", 1, "train", "--request-id", "o2")
     assert "is refunded" in call("orders", "refund", "Org1MSP", "o2", organisation=2).stdout
@@ -81,14 +82,24 @@ def test_a_disputed_order_is_ended_by_the_vote_that_completes_a_majority(call, r
 def test_tokens_are_offered_taken_and_paid_for(call, rich):
     make = ("market", "offer", 40, 1000, "EUR", "--terms", "by transfer", "--request-id", "s1")
     for _ in range(2):
-        assert call(*make).stdout == "Offer s1 of Org1MSP is open: 40 tokens for 10.00 EUR.\n"
+        assert call(*make).stdout == f"Offer s1 of {ONE} is open: 40 tokens for 10.00 EUR.\n"
     taken = call("market", "take", "Org1MSP", "s1", "invoice 7", organisation=2)
-    assert taken.stdout == "Offer s1 of Org1MSP is taken by Org2MSP, reference invoice 7: 40 tokens for 10.00 EUR.\n"
+    assert taken.stdout == f"Offer s1 of {ONE} is taken by {TWO}, reference invoice 7: 40 tokens for 10.00 EUR.\n"
     wrong = call("market", "confirm", "s1", "invoice 8")
     assert wrong.stderr.startswith("error FL-OFFER-REFERENCE: ")
     assert "is settled" in call("market", "confirm", "s1", "invoice 7").stdout
     row = call("market", "list", "--status", "settled", "--buyer", "Org2MSP").stdout.splitlines()[1]
-    assert row.split() == ["Org1MSP", "s1", "40", "10.00", "EUR", "settled", "Org2MSP", "invoice", "7", "confirmation"]
+    assert cells(row) == [
+        "Hospital 1",
+        "s1",
+        "40",
+        "10.00",
+        "EUR",
+        "settled",
+        "Hospital 2",
+        "invoice 7",
+        "confirmation",
+    ]
     assert call("market", "volumes").stdout.splitlines()[1].split() == ["tokens", "EUR", "1", "40", "10.00"]
 
 
@@ -98,7 +109,7 @@ def test_an_offer_is_withdrawn_cancelled_by_both_or_decided_by_vote(call, rich):
     assert "is withdrawn" in call("market", "withdraw", "s1").stdout
     for request in ("s2", "s3"):
         call("market", "take", "Org1MSP", request, "invoice 7", organisation=2)
-    assert call("market", "cancel", "Org1MSP", "s2").stdout.endswith(" Asked for by Org1MSP.\n")
+    assert call("market", "cancel", "Org1MSP", "s2").stdout.endswith(f" Asked for by {ONE}.\n")
     assert "is cancelled" in call("market", "cancel", "Org1MSP", "s2", organisation=2).stdout
     assert "is taken" in call("market", "vote", "Org1MSP", "s3", "settle", organisation=2).stdout
     assert "is settled" in call("market", "vote", "Org1MSP", "s3", "settle", organisation=3).stdout

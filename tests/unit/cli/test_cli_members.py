@@ -6,6 +6,7 @@ import re
 
 import numpy as np
 import pytest
+from shown_names import ONE, THREE, TWO, cells
 from specifications import specification
 
 from fabric_fl import aggregation
@@ -35,9 +36,9 @@ def test_participant_update_changes_only_the_given_fields(call, clients):
 
 
 def test_an_organisation_suspends_and_reinstates_itself(call, clients):
-    assert call("participant", "suspend").stdout == "Org1MSP is suspended by the organisation.\n"
+    assert call("participant", "suspend").stdout == f"{ONE} is suspended by the organisation.\n"
     assert call("tokens", "issue", "Org1MSP", 1, "--request-id", "r").stderr.startswith("error FL-PARTICIPANT-INACTIVE")
-    assert call("participant", "reinstate").stdout == "Org1MSP is active.\n"
+    assert call("participant", "reinstate").stdout == f"{ONE} is active.\n"
 
 
 def test_a_withdrawal_asks_first_and_is_final(call, clients, tmp_path):
@@ -47,7 +48,7 @@ def test_a_withdrawal_asks_first_and_is_final(call, clients, tmp_path):
     assert tasks_with_keys(private) == ["heart"]
     assert clients["Org1MSP"].participant("Org1MSP").status == "active"
     assert call("participant", "withdraw", "--yes").stdout.splitlines() == [
-        "Org1MSP has withdrawn.",
+        f"{ONE} has withdrawn.",
         "The keys of its masks and its copies of tables are deleted.",
         f"Its updates stay in {tmp_path / 'org1' / 'blobs'}, and validators have copies.",
     ]
@@ -62,30 +63,30 @@ def test_a_withdrawal_asks_first_and_is_final(call, clients, tmp_path):
 
 def test_a_majority_suspends_and_removes(call, clients):
     vote = ("consortium", "vote", "suspend", "Org3MSP", "--request-id", "s")
-    assert call(*vote).stdout == "Suspend Org3MSP: for it are Org1MSP; no majority yet.\n"
-    assert call("consortium", "retract", "s").stdout == "Suspend Org3MSP: for it is still nobody.\n"
+    assert call(*vote).stdout == f"Suspend {THREE}: for it are {ONE}; no majority yet.\n"
+    assert call("consortium", "retract", "s").stdout == f"Suspend {THREE}: for it is still nobody.\n"
     call(*vote)
-    assert call(*vote, organisation=2).stdout == "Suspend Org3MSP: for it are Org1MSP, Org2MSP; carried.\n"
+    assert call(*vote, organisation=2).stdout == f"Suspend {THREE}: for it are {ONE}, {TWO}; carried.\n"
     assert call("participant", "reinstate", organisation=3).stderr.startswith("error FL-PARTICIPANT-STATUS")
     call("consortium", "vote", "remove", "Org3MSP", "--request-id", "out")
     header, first, _ = call("consortium", "motions").stdout.splitlines()
     assert header.split() == ["REQUEST", "KIND", "SUBJECT", "VOTES", "STATUS", "AGAINST"]
-    assert first.split() == ["out", "remove", "Org3MSP", "Org1MSP", "open", "-"]
+    assert cells(first) == ["out", "remove", "Hospital 3", "Hospital 1", "open", "-"]
     call("consortium", "vote", "remove", "Org3MSP", "--request-id", "out", organisation=2)
-    assert call("consortium", "show").stdout.split() == ["MEMBERS", "(2", "are", "a", "majority)", "Org1MSP", "Org2MSP"]
+    assert call("consortium", "show").stdout.splitlines() == ["MEMBERS (2 are a majority)", ONE, TWO]
 
 
 def test_votes_for_the_same_thing_add_up_without_a_request_id(call, clients):
     clients["Org3MSP"].vote_on_motion("somebody-s-own-name", "suspend", "Org2MSP")
     vote = ("consortium", "vote", "suspend", "Org2MSP")
-    assert call(*vote).stdout == "Suspend Org2MSP: for it are Org1MSP, Org3MSP; carried.\n"
-    assert call(*vote).stdout == "Suspend Org2MSP: for it are Org1MSP, Org3MSP; carried.\n"  # it still holds
+    assert call(*vote).stdout == f"Suspend {TWO}: for it are {ONE}, {THREE}; carried.\n"
+    assert call(*vote).stdout == f"Suspend {TWO}: for it are {ONE}, {THREE}; carried.\n"  # it still holds
     clients["Org1MSP"].vote_on_motion("back", "reinstate", "Org2MSP")
     clients["Org3MSP"].vote_on_motion("back", "reinstate", "Org2MSP")
 
-    assert call(*vote).stdout == "Suspend Org2MSP: for it are Org1MSP; no majority yet.\n"  # what was carried is over
-    assert call(*vote).stdout == "Suspend Org2MSP: for it are Org1MSP; no majority yet.\n"
-    assert call(*vote, organisation=3).stdout == "Suspend Org2MSP: for it are Org1MSP, Org3MSP; carried.\n"
+    assert call(*vote).stdout == f"Suspend {TWO}: for it are {ONE}; no majority yet.\n"  # what was carried is over
+    assert call(*vote).stdout == f"Suspend {TWO}: for it are {ONE}; no majority yet.\n"
+    assert call(*vote, organisation=3).stdout == f"Suspend {TWO}: for it are {ONE}, {THREE}; carried.\n"
     assert [motion.request_id for motion in clients["Org1MSP"].motions()] == [
         "back",
         "somebody-s-own-name",
@@ -96,7 +97,7 @@ def test_votes_for_the_same_thing_add_up_without_a_request_id(call, clients):
 def test_vote_against_a_motion_is_recorded_and_leaves_the_todo_list(call, clients):
     call("consortium", "vote", "remove", "Org3MSP")
     against = call("consortium", "vote", "remove", "Org3MSP", "--no", organisation=2)
-    assert against.stdout == "Remove Org3MSP: for it are Org1MSP, against it Org2MSP; no majority yet.\n"
+    assert against.stdout == f"Remove {THREE}: for it are {ONE}, against it {TWO}; no majority yet.\n"
     assert "Org3MSP" not in call("todo", organisation=2).stdout
     nothing = call("consortium", "vote", "suspend", "Org3MSP", "--no", organisation=2)
     assert nothing.stderr.startswith("error FL-MOTION-UNKNOWN")
@@ -166,9 +167,9 @@ def test_participant_todo_lists_open_elections_and_motions(call, clients):
 def test_validators_cancel_a_task_by_their_quorum(call, clients):
     clients["Org1MSP"].create_task(SPEC)
     result = call("task", "cancel", "task-1", organisation=2)
-    assert result.stdout == "task-1 is to end for Org2MSP: it continues until more of them vote to end it.\n"
+    assert result.stdout == f"task-1 is to end for {TWO}: it continues until more of them vote to end it.\n"
     both = call("task", "cancel", "task-1", organisation=3)
-    assert both.stdout == "task-1 is to end for Org2MSP, Org3MSP: it ends with round 1.\n"
+    assert both.stdout == f"task-1 is to end for {TWO}, {THREE}: it ends with round 1.\n"
     clients["Org1MSP"].abort("task-1", 1)
     assert call("task", "list").stdout.splitlines()[1].split()[1] == "cancelled"
     assert call("task", "cancel", "task-1").stderr.startswith("error FL-TASK-ENDED: task task-1 is cancelled")
@@ -177,11 +178,11 @@ def test_validators_cancel_a_task_by_their_quorum(call, clients):
 def test_validators_elect_others(call, clients):
     clients["Org1MSP"].create_task(SPEC)
     elect = ("task", "elect", "task-1", "Org2MSP", "Org1MSP", "--q", 2)
-    assert call(*elect).stdout == "1 of 2 votes for Org1MSP, Org2MSP with q = 2.\n"
-    assert call(*elect, organisation=3).stdout == "2 of 2 votes for Org1MSP, Org2MSP with q = 2.\n"
+    assert call(*elect).stdout == f"1 of 2 votes for {ONE}, {TWO} with q = 2.\n"
+    assert call(*elect, organisation=3).stdout == f"2 of 2 votes for {ONE}, {TWO} with q = 2.\n"
     shown = call("task", "validators", "task-1").stdout.splitlines()
     assert shown[0].split()[:4] == ["VALIDATORS", "(q", "=", "2)"]
-    assert shown[2].split() == ["Org2MSP", "-"]
+    assert cells(shown[2]) == ["Hospital 2", "-"]
     for msp_id in ("Org1MSP", "Org2MSP"):
         clients[msp_id].vote("task-1", 1, "abort", 0)
     clients["Org1MSP"].abort("task-1", 1)
@@ -211,7 +212,7 @@ def test_a_task_that_waits_for_its_trainers_is_started_by_its_sponsor(call, clie
         clients[organisation].join_task("task-1")
     assert "It waits for Hospital 3 (Org3MSP) to join." in call("task", "show", "task-1").stdout.splitlines()
     assert call("task", "start", "task-1", organisation=2).stderr.startswith("error FL-TASK-SPONSOR")
-    assert call("task", "start", "task-1").stdout == "task-1 has started, without Org3MSP.\n"
+    assert call("task", "start", "task-1").stdout == f"task-1 has started, without {THREE}.\n"
     clients["Org3MSP"].join_task("task-1")
     assert call("task", "start", "task-1").stdout == "task-1 has started.\n"
 
@@ -254,7 +255,7 @@ def test_showing_budgets_restores_the_spent_amount_on_a_restored_ledger(call, cl
 def test_a_task_that_waits_for_its_trainers_ends_when_it_is_cancelled(call, clients):
     clients["Org1MSP"].create_task(specification(start="joined", id="early"))
     assert (
-        call("task", "cancel", "early").stdout == "early is to end for Org1MSP: it has ended before its first round.\n"
+        call("task", "cancel", "early").stdout == f"early is to end for {ONE}: it has ended before its first round.\n"
     )
     assert clients["Org1MSP"].status("early").head.status == "cancelled"
 

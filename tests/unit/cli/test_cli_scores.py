@@ -4,6 +4,7 @@ import json
 
 import numpy as np
 import pytest
+from shown_names import ONE, THREE, TWO, cells
 
 from fabric_fl import aggregation
 from fl_chaincode.hashes import aggregate_digest, proof, result_digest, score_commitment, update_commitment
@@ -106,30 +107,30 @@ def paid(call, clients, tmp_path, rule):
 def test_scores_table_shows_contributions_that_average_one_and_their_sparklines(call, paid):
     people, units, curves, rounds, why, metrics = call("scores", "task-1").stdout.strip().split("\n\n")
 
-    assert [line.split() for line in people.splitlines()] == [  # the ledger's grades are 1.064, 1.019 and 0.840
-        ["MSP", "ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "CONTRIBUTION", "SCORES", "PAID"],
-        ["Org1MSP", "3", "2", "0", "0", "1.09", "160", "215"],
-        ["Org2MSP", "3", "2", "0", "0", "1.05", "150", "206"],
-        ["Org3MSP", "3", "2", "0", "0", "0.86", "120", "179"],
+    assert [cells(line) for line in people.splitlines()] == [  # the ledger's grades are 1.064, 1.019 and 0.840
+        ["ORGANISATION", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "CONTRIBUTION", "SCORES", "PAID"],
+        ["Hospital 1", "3", "2", "0", "0", "1.09", "160", "215"],
+        ["Hospital 2", "3", "2", "0", "0", "1.05", "150", "206"],
+        ["Hospital 3", "3", "2", "0", "0", "0.86", "120", "179"],
     ]
     assert units.startswith("A contribution of 1 is average. Scores are in points: thousandths of the loss")
     assert curves.splitlines() == [
         "Contribution from round 1 to 2 (▁ is 0, ▅ is 1, █ is 2):",
-        "Org1MSP  ▅▅  1.09",
-        "Org2MSP  ▅▅  1.05",
-        "Org3MSP  ▄▄  0.86",
+        "Hospital 1  ▅▅  1.09",
+        "Hospital 2  ▅▅  1.05",
+        "Hospital 3  ▄▄  0.86",
     ]
-    assert rounds.splitlines()[1].split() == ["ROUND", "LOSS", "SHARE", *ORGANISATIONS]
+    assert cells(rounds.splitlines()[1]) == ["ROUND", "LOSS", "SHARE", "Hospital 1", "Hospital 2", "Hospital 3"]
     assert " ".join(rounds.splitlines()[2].split()) == "1 0.400 300 160 / 108 150 / 103 120 / 89"
     assert why.endswith("fabric-fl scores task-1 --explain Org1MSP")
-    assert metrics.splitlines()[1:3] == ["VALIDATOR  LOSS    EXAMPLES", "Org1MSP    0.2500  38"]
+    assert metrics.splitlines()[1:3] == ["VALIDATOR   LOSS    EXAMPLES", "Hospital 1  0.2500  38"]
 
 
 @pytest.mark.parametrize("rule", ["merit"])
 def test_the_table_names_a_member_that_sent_zeros(call, paid):
     play(paid, 3, dict.fromkeys(ORGANISATIONS, (9_000, 8_000, 0)), "merit")  # as in round 2
 
-    assert "The updates of Org3MSP were zero in 2 of 3 scored rounds." in call("scores", "task-1").stdout
+    assert f"The updates of {THREE} were zero in 2 of 3 scored rounds." in call("scores", "task-1").stdout
     answer = json.loads(call("scores", "task-1", "--format", "json").stdout)
     assert answer["idle"]["Org3MSP"] == {"scored": 3, "zero": 2, "copies": 0, "harmful": 0, "unrelated": 0}
 
@@ -150,11 +151,37 @@ def test_scores_and_round_list_say_why_an_update_was_rejected(call, paid):
         paid[voter].vote("task-1", 3, "abort", 1, {"Org1MSP": "FL-BLOB-BOUND"})
     paid["Org1MSP"].abort("task-1", 3)
 
-    why = "the update of Org1MSP is refused, because it holds larger values than the task's quantisation.bound allows"
+    why = f"the update of {ONE} is refused, because it holds larger values than the task's quantisation.bound allows"
     assert f"\nRefused updates:\n  round 3: {why}\n" in call("scores", "task-1").stdout
     (refusal,) = json.loads(call("scores", "task-1", "--format", "json").stdout)["refusals"]
     assert refusal == {"round": 3, "participants": ["Org1MSP"], "code": "FL-BLOB-BOUND"}
     assert f"Round 3: {why}." in call("round", "list", "task-1").stdout
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        *("balances", "tokens balance", "consortium show", "task list", "task show task-1", "task validators task-1"),
+        *("round list task-1", "models list task-1", "models latest task-1", "scores task-1"),
+        "scores task-1 --explain Org2MSP",
+    ],
+)
+def test_commands_show_names_and_their_json_has_none(call, paid, command):
+    lines = [line for line in call(*command.split()).stdout.splitlines() if "fabric-fl " not in line]
+    text = "\n".join(lines).replace(ONE, "Hospital").replace(TWO, "Hospital").replace(THREE, "Hospital")
+
+    assert "Hospital" in text
+    assert "MSP" not in text
+    assert "Hospital" not in call(*command.split(), "--json").stdout
+
+
+def test_commands_tell_namesakes_apart_and_show_an_id_only_once(call, paid):
+    paid["Org2MSP"].register("Hospital 1")
+
+    assert [cells(line)[0] for line in call("balances").stdout.splitlines()[1:4]] == [
+        *(ONE, "Hospital 1 (Org2MSP)", "Hospital 3")
+    ]
+    assert call("tokens", "balance").stdout.startswith(f"{ONE} has ")
 
 
 def test_scores_json_has_grades_settlements_and_metrics(call, paid):
@@ -172,14 +199,14 @@ def test_scores_explain_shows_every_step_of_a_standing_payment(call, paid):
     assert (
         told
         == """\
-Org1MSP was paid 215 of 600 tokens for 2 rounds of the task task-1.
+Hospital 1 was paid 215 of 600 tokens for 2 rounds of the task task-1.
 Scores are in points: thousandths of the loss on the scorer's held-out records.
 Tokens are whole, so each payment is rounded.
 
 Round 1: 75 tokens for checking and 225 for training.
   The loss after this round is 0.400. The ledger has no loss of the model before it.
   Checking: 75 / 3 validators = 25 tokens.
-  Scores for what was new since the round before: 160 by Org2MSP, 150 by Org3MSP.
+  Scores for what was new since the round before: 160 by Hospital 2, 150 by Hospital 3.
   The higher score counts: 160 points.
   All updates together have 440 points, and an average one 146.7.
   The middle scores differ by 10. This is doubled.
@@ -191,7 +218,7 @@ Round 1: 75 tokens for checking and 225 for training.
 Round 2: 75 tokens for checking and 225 for training.
   The loss fell from 0.400 to 0.250.
   Checking: 75 / 3 validators = 25 tokens.
-  Scores for what was new since the round before: -20 by Org2MSP, -30 by Org3MSP.
+  Scores for what was new since the round before: -20 by Hospital 2, -30 by Hospital 3.
   All updates together have -20 points for what was new, so no points are earned or lost.
   The scores become doubt: 10 between them + 20 = 30, and with earlier rounds the root of 10² + 30² = 31.6. This is doubled.
   So far it has 160 points, and an average organisation 146.7. Doubt adds 63.2 to either.
@@ -212,13 +239,13 @@ def test_the_first_round_of_the_example_of_merit_is_explained(call, paid):
 Round 1: 75 tokens for checking and 225 for training.
   The loss after this round is 0.400. The ledger has no loss of the model before it.
   Checking: 75 / 3 validators = 25 tokens.
-  How much it helped: 120 by Org1MSP, 110 by Org2MSP.
+  How much it helped: 120 by Hospital 1, 110 by Hospital 2.
     The higher score counts: 120. The typical update has 150.
     Scorers typically disagree by 40, and 3 times that is added to its doubt.
     So far it has 120 points, and a typical member 150.
     Its doubt so far adds neutral points to both: 120² / (150 + 40 / 4) = 90.
     Ratio: (90 + 120) / (90 + 150) = 0.88.
-  How much of that was new: 120 by Org1MSP, 110 by Org2MSP.
+  How much of that was new: 120 by Hospital 1, 110 by Hospital 2.
     The higher score counts: 120. The typical update has 150.
     Scorers typically disagree by 40. Its own disagree by 40, which is added to its doubt.
     So far it has 120 points, and a typical member 150.
@@ -237,7 +264,7 @@ def test_leave_one_out_is_explained_and_has_contributions(call, paid):
     assert "The lower score counts: 150 points.\n  Training: 300 x 150 / (150 + 140 + 110) = 113 tokens." in told
     assert "The loss fell from 0.400 to 0.250." in told
     assert told.endswith("Training: nothing, because only a score above 0 is paid.\n")
-    assert [line.split()[5] for line in call("scores", "task-1").stdout.splitlines()[1:4]] == ["1.12", "1.05", "0.82"]
+    assert [cells(line)[5] for line in call("scores", "task-1").stdout.splitlines()[1:4]] == ["1.12", "1.05", "0.82"]
 
 
 def test_scores_explain_is_available_as_json(call, paid):

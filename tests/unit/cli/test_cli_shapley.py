@@ -60,7 +60,7 @@ def test_shapley_of_a_masked_task_values_the_group_as_a_whole(
     file = finish(consortium, tmp_path, masking={"groups": 1})
     told = call("scores", TASK, "--shapley", "--holdout", file).stdout.splitlines()
     group, value = told[3].rsplit("  ", 1)
-    assert group.strip() == ",".join(ORGANISATIONS)
+    assert group.strip() == ", ".join(ORGANISATIONS)
     assert told[0] == f"On mine.npz, round 2 gained {value} points:"
 
 

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from shown_names import cells
 
 from fabric_fl.cli.support.wait_for_counts import await_counts
 
@@ -57,7 +58,7 @@ def test_uncovered_reward_budget_is_reported_before_the_initial_counts(call, cli
     assert told[0] == "Before trial starts, each organisation counts its records. These are still missing:"
     assert told[1].startswith(f"- Your own organisation. In another window: {run} ")
     assert told[2].endswith(f"Hospital 2 (Org2MSP). Each with its own file and folder: {run} FOLDER")
-    assert call("task", "list").stdout.splitlines()[1].split() == ["trial", "counting", "-", "Org1MSP", "-"]
+    assert cells(call("task", "list").stdout.splitlines()[1]) == ["trial", "counting", "-", "Hospital 1", "-"]
     assert told[3].startswith(f"To create the task when they are done: fabric-fl task create {file} --wait --profile ")
 
     (file.parent / "a.csv").write_text("dose,well\n" + "1,no\n2,yes\n" * 10)

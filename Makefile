@@ -32,7 +32,7 @@ python: ## print the path of the Python that PYTHON names, such as python3.13
 	  "$$python" -c '' 2>/dev/null && command -v "$$python" && exit; \
 	done; echo "make: $(PYTHON) was not found; install it, or name another with PYTHON=…" >&2; exit 1
 
-demo: tff-platform $(STAMP) ## four clinics train one model with TensorFlow Federated, and are scored and paid
+demo: tff-platform $(STAMP) ## seven gardens train one model with TensorFlow Federated, are scored and paid, and audit the ledger
 	@exec $(KEEP_BYTECODE) $(BIN)/python -m demo
 
 demo-plain: demo ## another name for `make demo`

@@ -1,1 +1,1 @@
-"""The demo: four clinics train one model without sharing records, and a quorum of validators commits each round."""
+"""The demo: seven botanic gardens train one model. One is careless, and a forged ledger fails the audit."""

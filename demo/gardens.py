@@ -1,0 +1,72 @@
+"""Train the gardens' common model with TensorFlow Federated, and audit the true ledger and two forgeries."""
+
+from __future__ import annotations
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+import fabric_fl as fl
+from demo import forgery, interrupt, leaves
+from demo.leaves import CARELESS, GARDENS, SPECIES
+from demo.report import DemoRun, ledger_facts
+from fabric_fl.audit import verify
+from fabric_fl.network import status
+
+TASK, ROUNDS, BUDGET = "leaves", 6, 12_000
+
+
+def run(home: Path, *, masked: bool, seed: int) -> DemoRun:
+    """Start a local network in `home`, train the gardens' common model on it, audit it, and return the results."""
+    gardens, others = leaves.divide(seed)
+    os.environ.setdefault("TF_CPP_MIN_LOG_LEVEL", "3")  # TensorFlow would report every GPU library that it lacks.
+    with ExitStack() as resources:
+        with ThreadPoolExecutor(1) as loader:
+            tensorflow = loader.submit(import_module, "tensorflow")  # TensorFlow starts while the network does.
+            engine = os.environ.get("ENGINE") or "auto"
+            network = resources.enter_context(
+                fl.local_network(list(GARDENS), tokens=BUDGET, engine=engine, directory=home / ".network")
+            )
+        interrupt.check()
+        engine = status(home / ".network").plan.engine
+        ledger = "Hyperledger Fabric" if engine == "fabric" else "devnet, the embedded ledger"
+        print(f"The network runs on {ledger}.", flush=True)
+
+        north, careless = network["North"], network[CARELESS].msp_id
+        north.create_task(
+            TASK,
+            _softmax_regression(tensorflow.result().keras, others.x.shape[1]),
+            loss="sparse_categorical_crossentropy",
+            training={"epochs": 4, "batch_size": 16, "learning_rate": 0.6},
+            rounds=ROUNDS,
+            budget=BUDGET,
+            masking={"groups": 1} if masked else None,
+            seed=seed,
+        )
+        result = network.train(TASK, {name: tuple(own) for name, own in gardens.items()}, holdout=0.25)
+        export = home / "true.tar"
+        facts = ledger_facts(north, result, north.export_audit(TASK, export).blocks)
+        updates = north.ledger.updates(TASK, result.history[-1]["round"])
+        update = next(reveal.digest for _, reveal in updates if reveal is not None)
+
+    return DemoRun(
+        engine,
+        result,
+        alone={name: leaves.accuracy_alone(own, others) for name, own in gardens.items()},
+        together=leaves.accuracy(result.model, others),
+        tested=len(others.y),
+        facts=facts,
+        audit=verify(export),
+        forgeries={
+            "one payment raised": verify(forgery.raise_payment(export, home / "payment.tar", careless)),
+            "one bit flipped": verify(forgery.flip_bit(export, home / "bit.tar", update)),
+        },
+    )
+
+
+def _softmax_regression(keras: Any, columns: int) -> Any:
+    layer = keras.layers.Dense(SPECIES, "softmax", kernel_initializer="zeros", input_shape=(columns,))
+    return keras.Sequential([layer])

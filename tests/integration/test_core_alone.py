@@ -41,8 +41,8 @@ def run_blocked(*arguments):
     command = [sys.executable, core_alone.__file__, *map(str, arguments)]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=400)
     assert done.returncode == 0, done.stderr
-    # Importing TensorFlow prints lines that are not ours. Our calls add plain sentences only.
-    assert not [line for line in done.stderr.splitlines() if "grappler" in line or line.startswith("WARNING:fabric")]
+    # TensorFlow's own log is silenced, and our calls add plain sentences only.
+    assert not [line for line in done.stderr.splitlines() if "tensorflow/" in line or line.startswith("WARNING:fabric")]
     return done.stdout.splitlines()
 
 

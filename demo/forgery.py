@@ -9,9 +9,9 @@ from hashlib import sha256
 from pathlib import Path
 
 
-def raise_payment(export: Path, copy: Path, msp_id: str) -> Path:
-    """Write a copy in which the first digit of one of an organisation's payments is raised to 9."""
-    payment = re.compile(rb'("payments":\{[^}]*"%b":)[1-8]' % re.escape(msp_id).encode())
+def raise_payment(export: Path, copy: Path, transaction: str, msp_id: str) -> Path:
+    """Write a copy in which the first digit of an organisation's payment in this transaction is 9."""
+    payment = re.compile(f'({transaction}.*?"payments":{{[^}}]*"{msp_id}":)[0-9]'.encode(), re.DOTALL)
 
     def change(name: str, content: bytes) -> bytes:
         return payment.sub(rb"\g<1>9", content, count=1) if name.startswith("blocks/") else content

@@ -49,8 +49,7 @@ def run(home: Path, *, masked: bool, seed: int) -> DemoRun:
         result = network.train(TASK, {name: tuple(own) for name, own in gardens.items()}, holdout=0.25)
         export = home / "true.tar"
         facts = ledger_facts(north, result, north.export_audit(TASK, export).blocks)
-        updates = north.ledger.updates(TASK, result.history[-1]["round"])
-        update = next(reveal.digest for _, reveal in updates if reveal is not None)
+        payment, update = _payment_to_raise(north, careless), _last_update(north, result)
 
     return DemoRun(
         engine,
@@ -61,10 +60,22 @@ def run(home: Path, *, masked: bool, seed: int) -> DemoRun:
         facts=facts,
         audit=verify(export),
         forgeries={
-            "one payment raised": verify(forgery.raise_payment(export, home / "payment.tar", careless)),
+            "one payment raised": verify(forgery.raise_payment(export, home / "payment.tar", payment, careless)),
             "one bit flipped": verify(forgery.flip_bit(export, home / "bit.tar", update)),
         },
     )
+
+
+def _payment_to_raise(me: fl.Participant, msp_id: str) -> str:
+    """Return the ID of the first transaction that has paid an organisation an amount that does not begin with 9."""
+    settlements = (scored.settlement for scored in me.ledger.scores(TASK).rounds if scored.settlement)
+    paid = next(each for each in settlements if not str(each.payments.get(msp_id, 9)).startswith("9"))
+    return next(me.ledger.history(paid.key)).transaction
+
+
+def _last_update(me: fl.Participant, result: fl.Result) -> str:
+    """Return the digest of an update of the last round."""
+    return next(reveal.digest for _, reveal in me.ledger.updates(TASK, result.history[-1]["round"]) if reveal)
 
 
 def _softmax_regression(keras: Any, columns: int) -> Any:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import textwrap
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +14,7 @@ from fabric_fl import Participant, Result
 from fabric_fl.audit import Verification
 
 _MEASURE = "error rate"
+_WIDTH = 110
 
 
 @dataclass(frozen=True)
@@ -59,7 +61,7 @@ def final_lines(run: DemoRun) -> Iterator[str]:
         yield "A contribution of 1 is average. To allow scores, the task is not masked; `make demo-masked` masks it."
     else:
         yield f"No single garden can read an update. {scores.note}"
-    yield from scores.findings
+    yield from (textwrap.fill(finding, _WIDTH) for finding in scores.findings)
     yield ""
     yield "An auditor checks the exported ledger, offline:"
     for label, verification in {"as it is": run.audit, **run.forgeries}.items():

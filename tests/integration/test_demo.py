@@ -63,7 +63,7 @@ def without_numbers(text: str) -> str:
 
 
 def assert_forgeries_are_named(printed: str) -> None:
-    payment = r"FAILS: round 1 of leaves: payments.Careless in the settlement is 9(\d*), .* computes [1-8]\1\n"
+    payment = r"FAILS: round \d of leaves: payments.Careless in the settlement is 9(\d*), .* computes [1-8]\1\n"
     assert re.search(payment, printed)
     assert "FAILS: round 6 of leaves: the update of North is not" in printed
 
@@ -92,7 +92,7 @@ def test_in_the_demo_all_gain_the_careless_garden_is_named_and_forgeries_fail(tm
     assert_forgeries_are_named(printed)
     assert len(printed.splitlines()) <= 40
     shown = re.search(r"^```\n(Seven .*?)^```$", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)[1]
-    assert without_numbers(shown) in without_numbers(printed)
+    assert without_numbers(shown) in without_numbers(re.sub("The network runs on .*", "", printed))
     assert (tmp_path / "answer.png").stat().st_size > 10_000
     assert processes_about(home) == []
 

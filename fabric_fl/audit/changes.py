@@ -78,14 +78,14 @@ def _round_of(key: str) -> str:
 def _first_difference(key: str, written: bytes | None, computed: bytes | None) -> str:
     """Describe the first field in which two versions of a record differ; "" if they are equal, or are not JSON."""
     try:
-        found, expected = (dict(_fields(json.loads(value or b"null"))) for value in (written, computed))
+        actual, expected = (dict(_fields(json.loads(value or b"null"))) for value in (written, computed))
     except (ValueError, RecursionError):
         return ""
     prefix, *parts = key.split("/")
     record = f"the {prefix}" if len(parts) == 2 and _round_of(key) else key  # The finding's place names the round.
-    for field in {**expected, **found}:
-        if found.get(field) != expected.get(field):
-            is_, should_be = (values.get(field, "absent")[:_MAX_VALUE_LENGTH] for values in (found, expected))
+    for field in {**expected, **actual}:
+        if actual.get(field) != expected.get(field):
+            is_, should_be = (values.get(field, "absent")[:_MAX_VALUE_LENGTH] for values in (actual, expected))
             return f"{'.'.join(field) or 'the value'} in {record} is {is_}, but the contract computes {should_be}"
     return ""
 

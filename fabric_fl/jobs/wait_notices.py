@@ -47,6 +47,7 @@ class Announcer:
         self._stop: Stopped | None = None
         self._next_check = time.monotonic() + _SOON_S
         self._refusals: set[Refusal] = set()
+        self._names: dict[str, str] = {}
 
     def observe(self, status: TaskStatus, refused: Iterable[Refusal] = (), unpublished: tuple[str, ...] = ()) -> None:
         """Notify the user of rejected updates, and of changes in which organisations the task is waiting for.
@@ -78,7 +79,13 @@ class Announcer:
             notice = joined(" and ", map(str, now))
             if any(isinstance(wait, NewPatients) and self._msp_id in wait.organisations for wait in now):
                 notice += ". When your table has new ones, stop this program and start it again"
-            self._notify(Waiting(with_names(f"{name_of(status.task)} " + notice, self._ledger)))
+            self._notify(Waiting(named(f"{name_of(status.task)} " + notice, self._names_with(now))))
+
+    def _names_with(self, awaited: Iterable[Wait]) -> dict[str, str]:
+        """Return the registered names by MSP ID. They are read again only if an awaited organisation has none yet."""
+        if not self._names or any(each not in self._names for wait in awaited for each in wait.organisations):
+            self._names = _registered_names(self._ledger)
+        return self._names
 
     def _has_stopped(self, status: TaskStatus) -> bool:
         """Return whether the task can never continue, and notify the user when the reason for that is new.
@@ -118,4 +125,8 @@ def awaiting_creation_notice(task: str, sponsor: str, ledger: FLLedger) -> str:
 
 def with_names(text: str, ledger: FLLedger) -> str:
     """Return a text with each organisation's registered name before its MSP id."""
-    return named(text, {participant.msp_id: participant.name for participant in ledger.participants()})
+    return named(text, _registered_names(ledger))
+
+
+def _registered_names(ledger: FLLedger) -> dict[str, str]:
+    return {participant.msp_id: participant.name for participant in ledger.participants()}

@@ -15,6 +15,7 @@ from hlf.channel.policies import (
     SignaturePolicy,
     SignedData,
     implicit_meta,
+    organisation_test,
     satisfies_principal,
 )
 from hlf.channel.signaturecache import SignatureCache
@@ -176,3 +177,14 @@ def test_signatures_are_checked_and_each_identity_counted_once():
     )
     assert identities == [one.identity]
     assert signatures.valid_identities([wrong, signed(two)]) == [two.identity]
+
+
+def test_the_quick_test_of_organisations_agrees_with_the_evaluation_of_their_peers():
+    rules = ("OR('Org1MSP.peer')", "AND('Org2MSP.member', 'Org3MSP.peer')", "OR('Org3MSP.admin', 'Org9MSP.peer')")
+    parts = (*map(SignaturePolicy.parse, rules), SignaturePolicy.parse("OutOf(1, 'Org2MSP.peer', 'Org1MSP.peer')"))
+    kinds = policies_pb2.ImplicitMetaPolicy.Rule.values()
+    metas = [ImplicitMetaPolicy(kind, "Endorsement", own) for kind in kinds for own in (parts, parts[:2], ())]
+    for policy in (*parts, *metas, RejectPolicy()):
+        test = organisation_test(policy, {peer.msp_id: peer for peer in PEERS}, MSPS)
+        for peers in (chosen for count in range(4) for chosen in itertools.combinations(PEERS, count)):
+            assert test({peer.msp_id for peer in peers}) == policy.evaluate(peers, MSPS)

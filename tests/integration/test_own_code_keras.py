@@ -127,3 +127,18 @@ def test_jax_has_a_gradient_if_the_loss_is_given(tmp_path, caplog):
     assert "scores by" not in caplog.text
     assert task.slopes(DATA, loss=lambda model, batch: 2 * loss(model, batch), **options)[0] is None
     assert "North scores by many calls of `evaluate`, because `loss` is" in caplog.text
+
+
+def test_organisations_that_share_a_model_share_its_compiled_training_function(keras, tmp_path):
+    model, functions = keras.Sequential([keras.Input((4,)), keras.layers.Dense(1)]), set()
+    model.compile("sgd", "mse")
+
+    def fit(model, job):
+        model.train_on_batch(*job.data)
+        functions.add(model.train_function)
+
+    task = OwnTask(tmp_path, model)
+    for seed in (7001, 7002):
+        task.trainer(DATA, model=lambda: model, fit=fit).train(task.training, task.initial, seed)
+
+    assert len(functions) == 1

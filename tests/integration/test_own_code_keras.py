@@ -142,3 +142,23 @@ def test_organisations_that_share_a_model_share_its_compiled_training_function(k
         task.trainer(DATA, model=lambda: model, fit=fit).train(task.training, task.initial, seed)
 
     assert len(functions) == 1
+
+
+@pytest.mark.parametrize("is_traceable", [True, False])
+def test_the_gradient_on_arrays_is_traced_unless_the_model_runs_only_eagerly(keras, tmp_path, is_traceable):
+    class Scale(keras.layers.Layer):
+        def call(self, x):
+            return 2 * x if is_traceable or not modes else int(np.asarray(x).ndim) * x
+
+    def evaluate(model, data):
+        return np.mean((np.ravel(model(data[0])) - np.ravel(data[1])) ** 2)
+
+    modes = []
+    model = keras.Sequential([keras.Input((4,)), Scale(), keras.layers.Dense(1)])
+    model.compile("sgd", lambda y, p: modes.append(tensorflow().executing_eagerly()) or keras.losses.mse(y, p))
+    modes.append(None)
+
+    slopes, expected = OwnTask(tmp_path, model).slopes(DATA, model=model, evaluate=evaluate)
+
+    assert slopes == pytest.approx(expected, rel=0.01, abs=0.005)
+    assert set(modes[1:]) == {not is_traceable}

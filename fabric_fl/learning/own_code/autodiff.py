@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -115,7 +115,9 @@ class _Keras(Autodiff):
     def _differentiate(self, loss: BatchLoss, batch: Any, tensors: Sequence[Any]) -> Slopes:
         of_batch = partial(loss, self._model, batch)
         if not hasattr(self._keras, "ops"):  # Keras 2
-            return _with_tensorflow(of_batch, tensors)
+            is_compiled = getattr(loss, "__func__", None) is _Keras._compiled_loss  # The user's may need eager mode.
+            traced = self._traced(batch, tensors) if is_compiled else None
+            return _with_tensorflow(of_batch, tensors) if traced is None else traced(*batch)
         values, backend = [variable.value for variable in tensors], self._keras.backend.backend()
         if backend != "jax":
             return (_with_torch if backend == "torch" else _with_tensorflow)(of_batch, values)
@@ -125,6 +127,29 @@ class _Keras(Autodiff):
                 return of_batch()
 
         return _with_jax(at, values)
+
+    def _traced(self, batch: Any, variables: Sequence[Any]) -> Callable[..., Slopes] | None:
+        """Return the gradient of Keras 2's compiled loss as a traced function of a batch's arrays, if that is possible.
+
+        It takes a fraction of the time of eager execution, and organisations that share the model share it too.
+        """
+        tf, compiled = sys.modules["tensorflow"], self._model.compiled_loss
+        if compiled is None or not (isinstance(batch, tuple) and all(type(part) is np.ndarray for part in batch)):
+            return None
+
+        def slopes(*arrays: Any) -> Slopes:
+            return _with_tensorflow(partial(self._compiled_loss, self._model, arrays), variables)
+
+        # They are stored with the loss, so that they end with the model, or when it is compiled again.
+        functions: dict[Any, Callable[..., Slopes] | None] = vars(compiled).setdefault("_traced_gradients", {})
+        key = (*map(id, variables), *((part.shape[1:], part.dtype) for part in batch))
+        if key not in functions:
+            functions[key] = None
+            with suppress(Exception):  # Some models run only eagerly.
+                specs = [tf.TensorSpec((None, *part.shape[1:]), part.dtype) for part in batch]
+                unconverted = tf.autograph.experimental.do_not_convert(slopes)
+                functions[key] = tf.function(unconverted, autograph=False).get_concrete_function(*specs)
+        return functions[key]
 
     def _normalisations(self) -> Iterator[_Normalisation]:
         for layer in self._model._flatten_layers():

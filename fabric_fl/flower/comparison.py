@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import copy
-import io
-import logging
-import tempfile
+import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from pathlib import Path
+from typing import Any, NamedTuple, Self
 
 import numpy as np
 from flwr.app import ArrayRecord, ConfigRecord, Message, MetricRecord, RecordDict
@@ -20,14 +18,18 @@ from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.server_optimizers import server_step, step_for_model
 from fabric_fl.flower.base_grid import BaseGrid
 from fabric_fl.flower.errors import FlowerAppError
-from fabric_fl.flower.hooks import replaced, setting_of
+from fabric_fl.flower.hooks import setting_of
 from fabric_fl.flower.messages import arrays_of, common_message, record_of
+from fabric_fl.flower.trial_copy import trial_copy
 from fabric_fl.learning.datasets.convert import Array
 from fl_chaincode.records import Task
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
-_MOST_ROUNDS = 30
+_LEAST_ROUNDS = 30
+_MOST_ARRAYS = 50_000
+"""A trial has all of a task's rounds, unless these are more than `_LEAST_ROUNDS` and need more made-up arrays."""
 _SIDE = 3  # The made-up model's arrays are at most so long on each axis.
-_F = 20  # Made-up changes are multiples of 2^-f.
+_USUAL_F, _HUGE_F = 20, 8  # Made-up updates are multiples of 2^-f. Huge ones exceed any limit on their norm.
 _TOLERANCE = 1e-4  # as a share of the model's largest change in a round
 _WHAT_WORKS = (
     "Validators recompute every round, so use FedAvg, FedProx, FedAvgM, FedAdagrad, FedAdam, FedYogi, FedMedian, "
@@ -53,18 +55,36 @@ class Equivalent:
     is_weighted: bool
     evaluation: bytes | None
 
+    def save(self, file: Path) -> None:
+        """Write these settings as JSON."""
+        file.parent.mkdir(parents=True, exist_ok=True)
+        evaluation = self.evaluation and self.evaluation.hex()
+        write_atomically(file, json.dumps(vars(self) | {"evaluation": evaluation}), mode=PRIVATE, durable=True)
+
+    @classmethod
+    def load(cls, file: Path) -> Self:
+        """Read what `save` has written."""
+        saved = json.loads(file.read_text(encoding="utf-8"))
+        return cls(**saved | {"evaluation": saved["evaluation"] and bytes.fromhex(saved["evaluation"])})
+
 
 class _Round(NamedTuple):
     """What a strategy has made of a round's replies. Models are flat, and updates are initial minus final weights."""
 
     before: Array
     updates: Int32
+    f: int
     counts: tuple[int, ...]
     after: Array
 
 
 def equivalent_of(
-    strategy: Strategy, call: Mapping[str, Any], nodes: Sequence[int], task: Task | None = None
+    strategy: Strategy,
+    call: Mapping[str, Any],
+    nodes: Sequence[int],
+    task: Task | None = None,
+    *,
+    is_weighted: bool | None = None,
 ) -> Equivalent:
     """Return the settings of a task that gives the same models as a strategy. The strategy itself is not changed.
 
@@ -73,6 +93,7 @@ def equivalent_of(
         call: The arguments of its `start`, by name.
         nodes: The IDs of all nodes.
         task: The task, if it exists. Then only its rule is compared.
+        is_weighted: Whether that task weights updates by their examples.
 
     Raises:
         FlowerAppError: No rule gives the same models, or the strategy sends what a task cannot.
@@ -86,10 +107,10 @@ def equivalent_of(
     steps = list(_server_steps(strategy)) if task is None else [task.server.to_json()]
     rules = list(_rules(strategy, k)) if task is None else [task.aggregation.to_json()]
     for rule in rules:
-        for is_weighted in (True, False):
+        for weighting in (True, False) if is_weighted is None else (is_weighted,):
             for step in steps:
-                if _gives_the_same(rounds, step, rule, is_weighted=is_weighted):
-                    return Equivalent(step, rule, k, is_weighted, evaluation)
+                if _gives_the_same(rounds, step, rule, is_weighted=weighting):
+                    return Equivalent(step, rule, k, weighting, evaluation)
     if task is not None:
         remedy = "Use the strategy and the settings of the task's creator. `fabric-fl task show` has its `server` step."
         raise FlowerAppError(f"your app's {name} gives other models than the rule of {task.id}", remedy=remedy)
@@ -131,7 +152,8 @@ def _gives_the_same(
 ) -> bool:
     state = server_step(server).init(rounds[0].before)
     for j, round_ in enumerate(rounds, 1):
-        mean = _mean_update(aggregation, round_.updates, round_.counts if is_weighted else (1,) * len(round_.counts))
+        counts = round_.counts if is_weighted else (1,) * len(round_.counts)
+        mean = _mean_update(aggregation, round_.updates, round_.f, counts)
         state = server_step(step_for_model(server, j)).apply({**state, "w": round_.before}, mean)
         rounding = np.abs(round_.after) * np.finfo(np.float32).eps * len(round_.counts)
         allowed = _TOLERANCE * np.abs(round_.after - round_.before).max() + rounding
@@ -140,18 +162,18 @@ def _gives_the_same(
     return True
 
 
-def _mean_update(aggregation: Mapping[str, Any], updates: Int32, counts: Sequence[int]) -> Array:
+def _mean_update(aggregation: Mapping[str, Any], updates: Int32, f: int, counts: Sequence[int]) -> Array:
     """Return what the validators' rule makes of these updates; NaN if it leaves too few."""
     rule, kept = robust_rule(aggregation), list(range(len(counts)))
     if len(kept) >= rule.least and rule.selection is not None:
         products = rule.selection.products(len(kept))
         products.add(updates)
-        kept = sorted(set(kept) - rule.selection.left_out(products, _F).keys())
+        kept = sorted(set(kept) - rule.selection.left_out(products, f).keys())
     if len(counts) < rule.least or not kept:
         return np.full(updates.shape[1], np.nan)
     counts = [counts[row] for row in kept]
     total = np.array(rule.weights(counts)) @ updates[kept] if rule.trim is None else rule.trim.total(updates[kept])
-    mean: Array = total / rule.divisor(counts) * 2.0**-_F
+    mean: Array = total / rule.divisor(counts) * 2.0**-f
     return mean
 
 
@@ -164,46 +186,51 @@ def _run_on_made_up_replies(
     """
     whole = arrays_of(call["initial_arrays"])
     small = {name: np.array(array[(slice(_SIDE),) * array.ndim]) for name, array in whole.items()}
-    with _without_traces():
-        with contextlib.suppress(Exception):
-            return _run_copy(strategy, call, nodes, small)
-        try:
-            return _run_copy(strategy, call, nodes, whole)
-        except FlowerAppError:
-            raise
-        except Exception as error:
-            raise FlowerAppError(
-                f"{type(strategy).__name__} cannot be compared with a task's rules, because on replies that have only "
-                f"arrays and metrics it raises {error!r:.200}",
-                remedy=_WHAT_WORKS,
-            ) from error
+
+    def run(arrays: dict[str, Array]) -> tuple[list[_Round], bytes | None]:
+        model = record_of(arrays)
+        with trial_copy(strategy, {id(call["initial_arrays"]): model}) as trial:
+            return _run_trial(trial, model, call, BaseGrid(nodes))
+
+    with contextlib.suppress(Exception):
+        return run(small)
+    try:
+        return run(whole)
+    except FlowerAppError:
+        raise
+    except Exception as error:
+        raise FlowerAppError(
+            f"{type(strategy).__name__} cannot be compared with a task's rules, because on replies that have only "
+            f"arrays and metrics it raises {error!r:.200}",
+            remedy=_WHAT_WORKS,
+        ) from error
 
 
-def _run_copy(
-    strategy: Strategy, call: Mapping[str, Any], nodes: Sequence[int], arrays: dict[str, Array]
+def _run_trial(
+    trial: Strategy, model: ArrayRecord, call: Mapping[str, Any], grid: BaseGrid
 ) -> tuple[list[_Round], bytes | None]:
-    model, grid, random = record_of(arrays), BaseGrid(nodes), np.random.default_rng(0)
-    trial = _copy_of(strategy, {id(call["initial_arrays"]): model})
     train, evaluate = (ConfigRecord(dict(call.get(name) or {})) for name in ("train_config", "evaluate_config"))
-    rounds, evaluation = [], None
-    for number in range(1, min(call["num_rounds"], _MOST_ROUNDS) + 1):
+    rounds, evaluation, random = [], None, np.random.default_rng(0)
+    arrays = len(grid.nodes) * (len(model) + model.count_bytes() // 10_000)  # A large array counts as several.
+    last = min(call["num_rounds"], max(_LEAST_ROUNDS, _MOST_ARRAYS // arrays))
+    for number in range(1, last + 1):
         if not (messages := list(trial.configure_train(number, model, train, grid))):
             remedy = "Let nodes train, with a `fraction_train` above 0."
-            raise FlowerAppError(f"{type(strategy).__name__} lets no node train in round {number}", remedy=remedy)
+            raise FlowerAppError(f"{type(trial).__name__} lets no node train in round {number}", remedy=remedy)
         common_message(messages, model)
-        before = arrays_of(model)
+        before, f = arrays_of(model), _HUGE_F if number == last else _USUAL_F
         # Short and long updates, of small and large nodes, so that any limit or other weighting shows.
-        lengths = random.permutation(np.geomspace(0.01, 2, len(messages)))[:, None]
-        updates = np.rint(lengths * random.normal(size=(len(messages), _flat(before).size)) * 2**_F).astype(np.int32)
+        lengths = random.permutation(np.geomspace(0.01, 2, len(messages)))[:, None] * 2**_USUAL_F
+        updates = np.rint(lengths * random.normal(size=(len(messages), _flat(before).size))).astype(np.int32)
         counts = tuple(random.permutation(np.geomspace(7, 5000, len(messages))).astype(int).tolist())
         replies = [
-            _reply(trial, message, before, update * 2.0**-_F, count, random)
+            _reply(trial, message, before, update * 2.0**-f, count, random)
             for message, update, count in zip(messages, updates, counts, strict=True)
         ]
-        model = trial.aggregate_train(number, replies)[0] or record_of(before)
-        after = arrays_of(model)
-        rounds.append(_Round(_flat(before), updates, counts, _flat({name: after[name] for name in _real(before)})))
-        model = record_of({name: after[name] if name in _real(before) else array for name, array in before.items()})
+        aggregated = arrays_of(trial.aggregate_train(number, replies)[0] or record_of(before))
+        after = before | {name: aggregated[name] for name in _real(before)}
+        rounds.append(_Round(_flat(before), updates, f, counts, _flat(after)))
+        model = record_of(after)
         if asked := list(trial.configure_evaluate(number, model, evaluate, grid)):
             message = common_message(asked, model)
             evaluation = evaluation or message
@@ -224,7 +251,7 @@ def _reply(
         trained[name] = array - update[start : start + array.size].reshape(array.shape)  # float64, so it is exact
         start += array.size
     metrics = _AnyMetrics({setting_of(strategy, "weighted_by_key", "num-examples"): count})
-    metrics.made_up = random.uniform(0.1, 1)
+    metrics.made_up = 10 ** random.uniform(-3, 3)
     content: dict[str, ArrayRecord | MetricRecord | ConfigRecord] = {"arrays": record_of(trained), "metrics": metrics}
     return Message(RecordDict(content), reply_to=message)
 
@@ -244,25 +271,3 @@ def _real(arrays: Mapping[str, Array]) -> list[str]:
 
 def _flat(arrays: Mapping[str, Array]) -> Array:
     return np.concatenate([np.ravel(arrays[name]) for name in _real(arrays)], dtype=np.float64)
-
-
-def _copy_of(strategy: Strategy, substitutes: dict[int, Any]) -> Strategy:
-    """Return a deep copy of a strategy, which shares only what cannot be copied, such as an open file."""
-    trial = copy.copy(strategy)
-    substitutes[id(strategy)] = trial
-    for name, value in vars(strategy).items():
-        with contextlib.suppress(Exception):
-            vars(trial)[name] = copy.deepcopy(value, dict(substitutes))
-    return trial
-
-
-@contextlib.contextmanager
-def _without_traces() -> Iterator[None]:
-    """Discard what a block prints, what Flower logs, and the files that the block writes under relative paths."""
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        contextlib.chdir(folder),
-        contextlib.redirect_stdout(io.StringIO()),
-        replaced(logging.getLogger("flwr"), "disabled", True),
-    ):
-        yield

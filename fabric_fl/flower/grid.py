@@ -18,10 +18,10 @@ from flwr.serverapp.strategy import Strategy
 from fabric_fl.flower import task_setup
 from fabric_fl.flower.background_job import BackgroundJob
 from fabric_fl.flower.base_grid import BaseGrid, own_messages_error
-from fabric_fl.flower.comparison import equivalent_of
+from fabric_fl.flower.comparison import Equivalent, equivalent_of
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.hooks import aggregating_to, replaced, setting_of
-from fabric_fl.flower.messages import ModelForm, arrays_of, common_message
+from fabric_fl.flower.messages import ModelForm, arrays_of, common_message, is_close
 from fabric_fl.flower.node import Node, Run
 from fabric_fl.flower.project import Project
 from fabric_fl.flower.run_config import RunConfig
@@ -92,6 +92,7 @@ class LedgerGrid(BaseGrid):
         self._model = ArrayRecord()  # as the strategy has it
         self._local: dict[Node, Callable[..., object]] = {}
         self._missing: set[int] = set()  # the models that are past the task's horizon
+        self._aggregated = 0  # the last round for which the strategy has asked for the model
         self._caught_up = 0  # the newest model when this run began
 
     def on_start(self, strategy: Strategy, call: dict[str, Any]) -> None:
@@ -125,6 +126,9 @@ class LedgerGrid(BaseGrid):
         if not (messages := list(messages)):
             return []
         kind = messages[0].metadata.message_type.partition(".")[0]
+        if self._aggregated < self.round:
+            remedy = "Aggregate in `aggregate_train`, which can be compared with a task's rules."
+            raise FlowerAppError("the strategy's `start` continues without calling `aggregate_train`", remedy=remedy)
         if kind not in ("train", "evaluate"):
             raise own_messages_error()
         message = common_message(messages, self._model)
@@ -136,13 +140,21 @@ class LedgerGrid(BaseGrid):
     def _begin(self, strategy: Strategy) -> None:
         """Compare the strategy with the task's rules, create the task if that is this process's part, and join it."""
         part, existing = self._part, self._task
-        equivalent = equivalent_of(strategy, self._call, self.nodes, existing)
+        # A restart repeats no trial, because a strategy may save its made-up models in place of the real ones.
+        file = self._me.private / part.task / "flower" / f"{self._config.fingerprint()}.json"
+        if existing is not None and file.exists():
+            equivalent = Equivalent.load(file)
+        else:
+            equivalent = equivalent_of(strategy, self._call, self.nodes, existing, is_weighted=self._config.is_weighted)
         if part.fields is not None:  # For an existing task, this only checks that the fields are the same.
-            config = self._config.published() if existing is None else config_of(existing.config)
-            fields = task_setup.task_fields(strategy, equivalent, self.nodes, part.fields)
+            new = self._config.of_new_task(is_weighted=equivalent.is_weighted)
+            config = new if existing is None else config_of(existing.config)
+            fields = task_setup.task_fields(strategy, equivalent, part.fields)
             model = weights_of(arrays_of(self._model))
             self._me.create_task(part.task, model, rounds=self._call["num_rounds"], config=config, **fields)
         self._task = task = self._me.ledger.task(part.task)
+        equivalent.save(file)
+        task_setup.warn_of_differences(strategy, equivalent, task)
         count_key = setting_of(strategy, "weighted_by_key", "num-examples")
         shared = (count_key, equivalent.is_weighted, equivalent.evaluation, self._inbox)
         self._run = Run(self.run_id, self._project, self._config, self._form, *shared)
@@ -186,16 +198,29 @@ class LedgerGrid(BaseGrid):
         self, strategy: Strategy, own: Callable[..., Any], server_round: int, replies: Iterable[Message]
     ) -> tuple[ArrayRecord | None, MetricRecord | None]:
         """Stand in for `aggregate_train`. The app's `own` still runs, for its metrics and checkpoints."""
+        self._aggregated, replies = self.round, list(replies)
         if self.round in self._missing:
             return None, None
-        with aggregating_to(strategy, ArrayRecord(dict(self._model))):
-            return self._model, own(server_round, replies)[1]
+        try:
+            with aggregating_to(strategy, ArrayRecord(dict(self._model))):
+                arrays, metrics = own(server_round, replies)
+        except Exception as error:
+            if replies:
+                raise
+            self._run.warn_once(f"`aggregate_train` raises {type(error).__name__} in rounds in which you do not train")
+            return self._model, None
+        if arrays and not is_close(arrays, self._model):
+            self._run.warn_once(
+                "your own `aggregate_train` computes other arrays than the committed model, as it gets only your "
+                "reply. They are not used. Save models in `evaluate_fn`, which gets the committed one"
+            )
+        return self._model, metrics
 
     def _fetch(self, task: Task, j: int) -> None:
         """Make committed model `j` the strategy's, unless the stores may have deleted it."""
         if j < self.job.newest - task.horizon_rounds:
             if not self._missing:
-                logger.warning("the ServerApp skips the models of %s that are past its horizon", task.id)
+                logger.warning("`aggregate_train` and `evaluate_fn` skip the models past the horizon of %s", task.id)
             self._missing.add(j)
         else:
             self._model = self._form.committed(self._me.model(task.id, j).tensors.arrays())

@@ -55,6 +55,14 @@ def arrays_of(record: ArrayRecord) -> dict[str, Array]:
     return {name: array.numpy() for name, array in record.items()}
 
 
+def is_close(first: ArrayRecord, second: ArrayRecord) -> bool:
+    """Return whether two records have the same arrays, apart from rounding."""
+    return list(first) == list(second) and all(
+        first[name] == array or np.allclose(first[name].numpy(), array.numpy(), 1e-3, 1e-6)
+        for name, array in second.items()
+    )
+
+
 def packed(message: Message, model: ArrayRecord | None) -> bytes:
     """Return a message as bytes, with an empty record in place of `model`."""
     content = {key: ArrayRecord() if record is model else record for key, record in message.content.items()}

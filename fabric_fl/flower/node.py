@@ -28,8 +28,6 @@ from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
 
-_KEPT_STATES = 3
-"""A repeated round needs the state before its training, which is at most two calls old."""
 _NO_SCORES: tuple[float, int, dict[str, float]] = (0.0, 0, {})
 
 
@@ -95,7 +93,9 @@ class Node:
         """Send the ClientApp the round's message for training; return its arrays, number of examples and metrics."""
         j, form = config["server_round"], self._run.form
         step = _step(j, "train")
-        reply, state = self._call(self._run.training_file(j).read_bytes(), form.record(parameters), step)
+        reply, state = self._call(
+            self._run.training_file(j).read_bytes(), form.record(parameters), self._state_before(step)
+        )
         if reply.has_error():
             message = f"the ClientApp has answered round {j} with an error: {reply.error.reason}"
             raise FlowerAppError(message, remedy="Correct the cause. The same command continues the task.")
@@ -115,8 +115,15 @@ class Node:
         if self._run.evaluation is None:
             self._run.warn_once("the strategy evaluates nothing, so there are no scores")
             return _NO_SCORES
-        j = max(1, config["server_round"])
-        reply, _ = self._call(self._run.evaluation, self._run.form.record(parameters), _step(j, "evaluate"), j)
+        # Only the job's own thread stores the state after training, so all calls for a round's scores get the same.
+        trained, model = self._state_files("train"), self._run.form.record(parameters)
+        try:
+            reply, _ = self._call(self._run.evaluation, model, trained[-1:], max(1, config["server_round"]))
+        except KeyError as error:
+            if any(self._folder.glob("*-train.reply")):
+                raise
+            self._run.warn_once(f"the ClientApp gives no scores before it has trained, as `evaluate` lacks {error}")
+            return _NO_SCORES
         if reply.has_error():
             self._run.warn_once(f"the ClientApp does not evaluate, so it gives no scores: {reply.error.reason}")
             return _NO_SCORES
@@ -138,7 +145,7 @@ class Node:
     def answer(self, message: bytes, model: ArrayRecord, j: int) -> None:
         """Send the ClientApp the ServerApp's message for the evaluation of model `j`, and store the reply."""
         with GLOBAL_RNG_LOCK:
-            reply, state = self._call(message, model, _step(j, "evaluate"))
+            reply, state = self._call(message, model, self._state_before(_step(j, "evaluate")))
         if not reply.has_error():
             self._store(_step(j, "evaluate"), packed(reply, None), state)
 
@@ -147,8 +154,10 @@ class Node:
         file = self._folder / f"{_step(j, kind)}.reply"
         return unpacked(file.read_bytes(), model) if file.exists() else None
 
-    def _call(self, data: bytes, model: ArrayRecord, step: str, j: int | None = None) -> tuple[Message, RecordDict]:
-        """Call the ClientApp with the state from before `step`; return its reply and its new state.
+    def _call(
+        self, data: bytes, model: ArrayRecord, saved: list[Path], j: int | None = None
+    ) -> tuple[Message, RecordDict]:
+        """Call the ClientApp with the state in the last of the `saved` files; return its reply and its new state.
 
         `j` replaces the number of the round in the message.
         """
@@ -157,8 +166,7 @@ class Node:
             if j is not None and "server-round" in config:
                 config["server-round"] = j
         message = Message(sent.content, self.id, sent.metadata.message_type, group_id=sent.metadata.group_id)
-        earlier = [file for file in self._state_files() if file.stem < step]
-        state = recorddict_from_proto(RecordDictProto.FromString(earlier[-1].read_bytes() if earlier else b""))
+        state = recorddict_from_proto(RecordDictProto.FromString(saved[-1].read_bytes() if saved else b""))
         context = Context(self._run.id, self.id, dict(self._config), state, dict(self._run.config.values))
         try:
             return self._app(message, context), context.state
@@ -181,12 +189,17 @@ class Node:
         if state or self._state_files():
             data = recorddict_to_proto(state).SerializeToString()
             write_atomically(self._folder / f"{step}.state", data, mode=PRIVATE, durable=True)
-            for old in self._state_files()[:-_KEPT_STATES]:
+            # A repeated round needs the state before this call, and scores need the one after the last training.
+            needed = {*self._state_before(step)[-1:], *self._state_files("train")[-1:]}
+            for old in set(self._state_before(step)) - needed:
                 old.unlink()
         write_atomically(self._folder / f"{step}.reply", reply, mode=PRIVATE, durable=True)
 
-    def _state_files(self) -> list[Path]:
-        return sorted(self._folder.glob("*.state"))
+    def _state_files(self, kind: str = "*") -> list[Path]:
+        return sorted(self._folder.glob(f"*-{kind}.state"))
+
+    def _state_before(self, step: str) -> list[Path]:
+        return [file for file in self._state_files() if file.stem < step]
 
 
 def _step(j: int, kind: str) -> str:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import logging
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
 from typing import Self
 
 from fabric_fl._text import listed
@@ -16,7 +17,7 @@ from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
 
-_DIGEST, _LOSS = "fabric-fl.app", "fabric-fl.loss"
+_DIGEST, _LOSS, _WEIGHTED = "fabric-fl.app", "fabric-fl.loss", "fabric-fl.weighted"
 """The entries of a task's `config` that are not part of the run config."""
 
 
@@ -29,31 +30,45 @@ class RunConfig:
         chosen: The names of those values that the organisation has given in this call.
         digest: The digest of the app's files.
         loss: The name of the metric that scores the models; None for the only one that ends in loss.
+        withheld: The names of the values that a new task does not publish.
+        is_weighted: Whether the existing task weights updates by their examples; None before it exists.
     """
 
     values: Mapping[str, Scalar]
     chosen: frozenset[str]
     digest: str
     loss: str | None
+    withheld: frozenset[str]
+    is_weighted: bool | None = None
 
     @classmethod
-    def of(cls, project: Project, chosen: Mapping[str, Scalar], loss: str | None) -> Self:
+    def of(cls, project: Project, chosen: Mapping[str, Scalar], loss: str | None, withheld: Collection[str]) -> Self:
         """Return the app's defaults with the organisation's own values.
 
         Raises:
             FlowerAppError: The app has no setting of such a name.
         """
-        if unknown := [name for name in chosen if name not in project.config]:
+        if unknown := [name for name in (*chosen, *withheld) if name not in project.config]:
             raise FlowerAppError(
                 f"the app's run config has no {listed(unknown)}",
                 code="FL-FLOWER-CONFIG",
                 remedy=f"Its pyproject.toml has these settings: {', '.join(project.config) or 'none'}.",
             )
-        return cls({**project.config, **chosen}, frozenset(chosen), project.digest(), loss)
+        return cls({**project.config, **chosen}, frozenset(chosen), project.digest(), loss, frozenset(withheld))
 
-    def published(self) -> dict[str, Scalar]:
+    @property
+    def public(self) -> dict[str, Scalar]:
+        """The values that a new task publishes."""
+        return {name: value for name, value in self.values.items() if name not in self.withheld}
+
+    def of_new_task(self, *, is_weighted: bool) -> dict[str, Scalar]:
         """Return the `config` of a new task."""
-        return {**self.values, _DIGEST: self.digest} | ({} if self.loss is None else {_LOSS: self.loss})
+        loss = {} if self.loss is None else {_LOSS: self.loss}
+        return {**self.public, **loss, _DIGEST: self.digest, _WEIGHTED: is_weighted}
+
+    def fingerprint(self) -> str:
+        """Return a short digest of the app's files and of these values."""
+        return hashlib.sha256(json.dumps([self.digest, self.values], sort_keys=True).encode()).hexdigest()[:16]
 
     def for_task(self, task: Task, *, accept: bool) -> Self:
         """Return the settings for an existing task. A value that the organisation has chosen is never replaced.
@@ -66,7 +81,7 @@ class RunConfig:
             FlowerAppError: No Flower App has created the task, or it has other values that are not accepted.
         """
         theirs = config_of(task.config)
-        digest, loss = theirs.pop(_DIGEST, None), theirs.pop(_LOSS, None)
+        digest, loss, is_weighted = (theirs.pop(name, None) for name in (_DIGEST, _LOSS, _WEIGHTED))
         if digest is None:
             remedy = "Take part as its creator describes, or choose another ID."
             raise FlowerAppError(f"the task {task.id} was not created by a Flower App", remedy=remedy)
@@ -91,7 +106,10 @@ class RunConfig:
         if digest != self.digest:
             logger.warning("your app's Python files differ from those with which %s was created", task.id)
         values = {**self.values, **{name: theirs[name] for name in taken}}
-        return type(self)(values, self.chosen, self.digest, self.loss or (None if loss is None else str(loss)))
+        if self.loss is None and loss is not None:
+            logger.warning("%s scores by your ClientApp's metric %s, which becomes public", task.id, _shown(loss))
+        scored_by = self.loss or (None if loss is None else str(loss))
+        return replace(self, values=values, loss=scored_by, is_weighted=is_weighted is not False)
 
 
 def _shown(value: Scalar | None) -> str:

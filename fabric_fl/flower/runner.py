@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -38,6 +38,7 @@ def run(
     *,
     run_config: Mapping[str, Any] | None = None,
     node_config: Mapping[str, Any] | None = None,
+    withhold: Collection[str] = (),
     masked: bool = False,
     loss: str | None = None,
     nodes: int | None = None,
@@ -60,6 +61,7 @@ def run(
         app: The folder with the app's pyproject.toml.
         run_config: Values in place of the defaults in that file. The creator's run config is public.
         node_config: The ClientApp's `context.node_config`. A simulation adds `partition-id` and `num-partitions`.
+        withhold: Names in the run config that the new task must not publish, such as a token's or a seed's.
         masked: Create a masked task (secure aggregation), or join the task only if it is masked.
         loss: The name of the metric that scores the models; by default, the only one that ends in loss.
         nodes: In a simulation, the number of organisations. By default, that of the app's own simulation, or else two
@@ -88,8 +90,10 @@ def run(
     from fabric_fl.flower import server, task_setup  # They import flwr.
 
     task_setup.require_own_fields(fields)
-    config = RunConfig.of(project, flattened(run_config or {}), loss)
-    config_text(config.published())
+    config = RunConfig.of(
+        project, flattened(run_config or {}), loss, [withhold] if isinstance(withhold, str) else withhold
+    )
+    config_text(config.public)
     own, options = flattened(node_config or {}), {"accept": accept, "without_noise": without_noise, "progress": False}
     fields = ({"masking": {"groups": 1}} if masked else {}) | ({"accept": accept} if accept else {}) | fields
     with project.importable(), ExitStack() as resources:
@@ -102,6 +106,10 @@ def run(
             part = _job(resources, task, profile, own, fields if create else None, options, is_masked=masked)
         if (existing := next(iter(part.members)).ledger.find_task(part.task)) is not None:
             config = config.for_task(existing, accept=accept_config)
+        elif create and config.public:
+            logger.warning(
+                "the task will publish your run config, unless you `--withhold` it: %s", ", ".join(config.public)
+            )
         return server.serve(server_app, project, config, part)
 
 
@@ -155,6 +163,7 @@ def _job(
         logger.warning("waiting until %s exists. Its creator runs this command with `--create`", task)
         while me.ledger.find_task(task) is None:
             time.sleep(_POLL_S)
+    me.accepts_config = True  # `RunConfig` checks it value by value.
     logger.warning("your ServerApp gets the committed models, but only your own organisation's metrics")
 
     def train(nodes: Mapping[str, Node], job: BackgroundJob) -> Result:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from flwr.serverapp.strategy import Strategy
@@ -45,19 +45,25 @@ def require_nodes(strategy: Strategy, count: int) -> None:
         )
 
 
-def task_fields(
-    strategy: Strategy, equivalent: Equivalent, nodes: Sequence[int], fields: Mapping[str, Any]
-) -> dict[str, Any]:
+def task_fields(strategy: Strategy, equivalent: Equivalent, fields: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of a task that trains as a strategy does, with the user's own `fields`."""
     chosen: dict[str, Any] = {"server": equivalent.server, "aggregation": equivalent.aggregation}
     if fields.get("masking"):
-        if equivalent.k < len(nodes):
-            logger.warning("all %d nodes train in a masked task, although the strategy samples fewer", len(nodes))
         return chosen | dict(fields)
     # Flower continues with fewer replies, but a rule's `byzantine` was compared only for all of them.
     k = fields.get("k", equivalent.k)
     least = k if "byzantine" in equivalent.aggregation else setting_of(strategy, "min_train_nodes", k)
     return chosen | {"k": k, "min_updates": max(1, min(least, k))} | dict(fields)
+
+
+def warn_of_differences(strategy: Strategy, equivalent: Equivalent, task: Task) -> None:
+    """Warn of what a strategy does, or may do, that has no effect in the task."""
+    if equivalent.k != task.k:
+        logger.warning(
+            "%d nodes train in each round of %s, and your strategy samples %d", task.k, task.id, equivalent.k
+        )
+    if not type(strategy).start.__module__.startswith("flwr."):
+        logger.warning("your own `start` runs, but cannot change which replies are aggregated, or how")
 
 
 def require_same_rounds(task: Task, rounds: int) -> None:

@@ -47,7 +47,8 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         name = f"FedProx, with mu {training['mu']}," if "mu" in training else "SCAFFOLD"
         work.append(f"{name} keeps the organisations' models from drifting apart.")
     if task.get("config"):
-        work.append(f"Your own code gets these settings: {task['config']}.")
+        settings = "".join(letter if letter.isprintable() else "?" for letter in task["config"])
+        work.append(f"Your own code gets these settings: {settings}.")
     if task.get("own"):
         work.append(f"These weights stay with each organisation: {', '.join(task['own'])}.")
     if heaviest is not None:

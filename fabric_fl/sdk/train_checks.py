@@ -1,15 +1,31 @@
-"""Two checks of the arguments of `train`: that `stop` is an event, and that DataFrames agree in column order."""
+"""Checks of the arguments of `train`: its `stop`, the order of DataFrames' columns, and a client's `config`."""
 
 from __future__ import annotations
 
+import json
 import logging
 from collections.abc import Mapping
 from typing import Any
 
+from fabric_fl._waivers import TASK_CONFIG, Accept, waived
 from fabric_fl.learning import DataError
 from fabric_fl.learning.errors import OptionError
+from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
+
+
+def require_accepted_config(task: Task, msp_id: str, accept: Accept) -> None:
+    """Raise OptionError if a client would get another organisation's settings, which its own has not accepted."""
+    if task.config is None or task.sponsor == msp_id or TASK_CONFIG in waived(accept):
+        return
+    from fabric_fl.learning.task_config import config_of
+
+    if config := config_of(task.config):
+        raise OptionError(
+            f"the creator of {task.id} puts these settings into your client's `config`: {json.dumps(config)}",
+            remedy=f'Check that none changes a path or an amount of noise, and pass accept="{TASK_CONFIG}".',
+        )
 
 
 def require_stop_signal(stop: object) -> None:

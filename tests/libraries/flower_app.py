@@ -71,6 +71,7 @@ def train(message, context):
 def evaluate(message, context):
     """It counts its calls in `context.state`, so calls for scores would change the training if they were kept."""
     x, y = data(context, 30)
+    assert context.state["momentum"]  # It fails before the first training, and if the state is lost.
     seen = context.state["seen"]["evaluations"] if "seen" in context.state else 0
     context.state["seen"] = MetricRecord({"evaluations": seen + 1})
     errors = x @ message.content["arrays"]["w"].numpy() + message.content["arrays"]["b"].numpy() - y

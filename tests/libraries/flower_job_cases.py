@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from pathlib import Path
 
+import numpy as np
 import pytest
 from flower_app import assert_same, run_with_flower, saved, write_app
 from waiting import wait_for
@@ -102,12 +103,14 @@ def test_participant_serve_runs_an_app(network, tmp_path):
 
 @pytest.fixture(scope="module")
 def creators_task(network, tmp_path_factory):
-    """A finished task of North alone, with a run config other than the app's."""
+    """A finished task of only North, with a run config other than the app's."""
     folder = tmp_path_factory.mktemp("creator")
     app = write_app(folder / "app", options=ALONE)
     where = {"task": "config", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
+    config = {"lr": 0.1, "data.noise": 0.0}
     with contextlib.chdir(folder):
-        fl.flower.run(app, **where, create=True, trainers=["North"], run_config={"lr": 0.1, "data.noise": 0.0})
+        fl.flower.run(app, **where, create=True, trainers=["North"], run_config=config, withhold="rounds")
+    assert "rounds" not in network["South"].ledger.task("config").config
     return app, where
 
 
@@ -138,6 +141,28 @@ def test_a_joiners_app_must_suit_the_task(creators_task, base, changes, argument
 
     with pytest.raises(FlowerAppError, match=message):
         fl.flower.run(app, **creators_task[1], **arguments, accept_config=True)
+
+
+def test_a_joiner_that_weights_updates_does_not_join_a_task_that_does_not(network, tmp_path):
+    plain_mean = write_app(tmp_path / "plain", "FedTrimmedAvg", "beta=0.1")
+    where = ["--task", "mean", "--create", "--profile", network["North"].profile, "--node-config", "partition-id=0"]
+
+    with process(tmp_path, "run", plain_mean, *where), pytest.raises(FlowerAppError, match="gives other models"):
+        fl.flower.run(write_app(tmp_path / "app"), task="mean", profile=network["South"].profile)
+
+
+def test_a_client_of_another_organisation_gets_a_config_only_after_accepting_it(network):
+    class Client:
+        def fit(self, parameters, config):
+            return [parameters[0] + config.get("noise", 1.0) + 1], 1, {}
+
+    weights = fl.weights_of([np.zeros(1)])
+    network["North"].create_task("client", weights, trainers=["South"], rounds=1, config={"noise": 0.0})
+
+    with fl.connect(network["South"].profile) as south:
+        with pytest.raises(fl.FabricFLError, match=r'`config`: \{"noise": 0\.0\}'):
+            south.train("client", client=Client(), accept=True)
+        assert south.train("client", client=Client(), accept="task-config").model[0] == 1
 
 
 def test_a_joiner_that_asks_for_masks_does_not_train_in_a_plain_task(network, tmp_path):

@@ -18,6 +18,12 @@ import fabric_fl as fl
 from fabric_fl.flower import FlowerAppError
 
 ROOT = Path(__file__).parents[2]
+OWN_START = """
+class Mine(FedAvg):
+    def start(self, grid, initial_arrays, num_rounds, train_config, **_):
+        grid.send_and_receive(self.configure_train(1, initial_arrays, train_config, grid))
+        grid.send_and_receive(self.configure_evaluate(1, initial_arrays, ConfigRecord(), grid))
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -71,6 +77,26 @@ def test_flowers_defaults_hold_and_the_ledger_samples_the_strategys_share(tmp_pa
     assert "loss" not in result.history[0]
 
 
+def test_a_node_that_is_not_sampled_scores_with_the_state_of_its_last_training(tmp_path):
+    sampling = "fraction_train=0.5, min_train_nodes=1"
+    tolerant = [
+        (
+            '    assert context.state["momentum"]',
+            '    assert "momentum" in context.state or not TRAINED & {context.node_id}',
+        )
+    ]
+    noting = [
+        ("    gradient = x.T", "    TRAINED.add(context.node_id)\n    gradient = x.T"),
+        ("def data(", "TRAINED = set()\ndef data("),
+    ]
+    app = write_app(tmp_path / "app", options=sampling, changes=[*tolerant, *noting])
+
+    result = fl.flower.run(app, nodes=3, run_config={"rounds": 6})
+
+    assert [len(row["trainers"]) for row in result.history] == [1] * 6
+    assert all(len(row["validators"]) >= 2 for row in result.history)
+
+
 def test_a_simulation_in_a_directory_continues_after_an_error_in_the_server_app(tmp_path, caplog):
     check = 'np.save(f"checkpoint'
     failing = [
@@ -118,9 +144,10 @@ def test_a_server_app_that_ends_early_ends_the_job(tmp_path, caplog):
     [
         ([('"num-examples": len(y), ', "")], "reply has no metric num-examples"),
         ([('"steps": steps + 1, ', "")], "one ArrayRecord, with the same arrays as the model"),
+        ([("class Mine(", f"{OWN_START}\nclass Unused(")], "continues without calling `aggregate_train`"),
         ([("    np.savez(", "    FedAvg().start(grid, result.arrays)\n    np.savez(")], "calls `start` again"),
     ],
-    ids=["count", "arrays", "twice"],
+    ids=["count", "arrays", "own-start", "twice"],
 )
 def test_what_shows_only_in_a_round_stops_the_job_with_its_cause(tmp_path, changes, message):
     with pytest.raises(FlowerAppError, match=message):

@@ -1,6 +1,7 @@
 """Which rule of a task gives the same models as a Flower strategy, and which strategies have none."""
 
 import threading
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -77,6 +78,22 @@ def test_a_plain_mean_counts_each_update_once(strategy):
     assert (settings.aggregation, settings.is_weighted) == ({"rule": "none"}, False)
 
 
+def test_a_trial_saves_into_no_folder_of_the_app(tmp_path, monkeypatch):
+    class Saving(flower.FedAvg):
+        def aggregate_train(self, server_round, replies):
+            for folder in (self.path, self.text, "runs/today"):
+                Path(folder, "model").write_text("made up")
+            return super().aggregate_train(server_round, replies)
+
+    (tmp_path / "runs/today").mkdir(parents=True)
+    monkeypatch.chdir(tmp_path)
+    strategy = Saving()
+    strategy.path, strategy.text = tmp_path, str(tmp_path / "runs")
+
+    assert equivalent(strategy).server == PLAIN
+    assert list(tmp_path.rglob("model")) == []
+
+
 def test_a_strategy_that_needs_the_real_shapes_and_holds_a_lock_is_compared_and_stays_as_it_was():
     class Checking(flower.FedAvg):
         def aggregate_train(self, server_round, replies):
@@ -100,14 +117,27 @@ def test_a_strategy_that_needs_the_real_shapes_and_holds_a_lock_is_compared_and_
         flower.QFedAvg(client_learning_rate=0.1),
         flower.DifferentialPrivacyServerSideFixedClipping(flower.FedAvg(), 0.01, 100.0, 7),
         flower.DifferentialPrivacyServerSideFixedClipping(flower.FedAvg(), 0.0, 1.0, 7),
+        flower.DifferentialPrivacyServerSideFixedClipping(flower.FedAvg(), 0.0, 500.0, 7),
+        changing(lambda _, replies: [each for each in replies if each.content["metrics"]["train_loss"] < 50]),
         counted(lambda metrics: metrics["num-examples"] * metrics["accuracy"]),
         counted(lambda metrics: min(metrics["num-examples"], 1000)),
-        changing(lambda number, replies: replies[1:] if number == 11 else replies),
+        changing(lambda number, replies: replies[1:] if number == 51 else replies),
     ],
-    ids=["bulyan", "multi-krum", "qfedavg", "noise", "clipping", "by-metric", "capped", "late"],
+    ids=[
+        "bulyan",
+        "multi-krum",
+        "qfedavg",
+        "noise",
+        "clipping",
+        "wide-clipping",
+        "by-loss",
+        "by-metric",
+        "capped",
+        "late",
+    ],
 )
 def test_any_other_aggregation_is_refused_with_what_would_work(strategy):
     with pytest.raises(FlowerAppError, match=type(strategy).__name__) as refusal:
-        equivalent(strategy)
+        equivalent(strategy, rounds=60)
 
     assert "use FedAvg, FedProx" in refusal.value.remedy

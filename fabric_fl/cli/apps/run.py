@@ -24,11 +24,12 @@ _SETTINGS: dict[str, Any] = {"metavar": "SETTINGS", "multiple": True}
 @click.option(
     "-c",
     "--run-config",
-    help="Values in place of the app's defaults, such as \"lr=0.1 name='x'\", or a .toml file. They are public "
-    "if you create the task.",
+    help="Values in place of the app's defaults, such as \"lr=0.1 name='x'\", or a .toml file. A new task "
+    "publishes its creator's whole run config.",
     **_SETTINGS,
 )
 @click.option("--node-config", help="The ClientApp's node config, such as \"path='/data'\".", **_SETTINGS)
+@click.option("--withhold", metavar="NAME", multiple=True, help="Do not publish this value of the run config.")
 @click.option("--masked", is_flag=True, help="Mask the updates (secure aggregation); join only a task that does.")
 @click.option("--loss", metavar="NAME", help="The metric that scores models. Default: the only one that ends in loss.")
 @click.option("--nodes", type=click.IntRange(1), help="Organisations in a simulation. Default: as in Flower.")

@@ -112,7 +112,7 @@ def equivalent_of(
                 if _gives_the_same(rounds, step, rule, is_weighted=weighting):
                     return Equivalent(step, rule, k, weighting, evaluation)
     if task is not None:
-        remedy = "Use the strategy and the settings of the task's creator. `fabric-fl task show` has its `server` step."
+        remedy = f"Use the creator's strategy and settings. `fabric-fl task show {task.id}` has the task's rule."
         raise FlowerAppError(f"your app's {name} gives other models than the rule of {task.id}", remedy=remedy)
     raise FlowerAppError(f"on made-up replies, {name} gives other models than any rule of a task", remedy=_WHAT_WORKS)
 

@@ -38,6 +38,7 @@ NOT_RUN = {
     r"fabric-fl network (up --engine devnet --orgs 2|down)|cd X": "is about another network",
     r"fabric-fl (-v --log-format json )?((coordinator|participant|store) serve|login)": "serves until it is stopped",
     r"fabric-fl network backup$": "is named in a sentence, without its arguments",
+    r"fabric-fl run\b": "needs Flower, and runs as printed in tests/libraries",
     r"fabric-fl example": "takes minutes, and has tests of its own",
     r"fabric-fl (masks rehearse|join|.* --wait)": "needs all members at the same moment",
     r"fabric-fl consortium (agree|dismiss|follow)": "needs all members at the same moment",

@@ -1,7 +1,6 @@
 """`fabric-fl run` as one organisation's job: separate processes and folders, restarts, and what is refused."""
 
 import contextlib
-import os
 import signal
 import subprocess
 import sys
@@ -18,7 +17,12 @@ import fabric_fl as fl
 from fabric_fl.flower import FlowerAppError
 
 NAMES = ["North", "South", "East"]
-FABRIC_FL = [sys.executable, "-m", "fabric_fl.cli"]
+MAIN = """
+import signal
+from fabric_fl.cli import main
+signal.signal(signal.SIGINT, signal.default_int_handler)  # Tests that a shell runs in the background ignore it.
+main()
+"""
 NUMBERS = count()
 ALONE = "min_train_nodes=1, min_evaluate_nodes=1, min_available_nodes=1"
 
@@ -35,11 +39,11 @@ def in_a_folder(tmp_path, monkeypatch):
 
 
 @contextlib.contextmanager
-def process(folder, *arguments, **environment):
+def process(folder, *arguments):
     folder.mkdir(exist_ok=True)
     with (folder / "log").open("a") as log:
-        command = [*FABRIC_FL, *map(str, arguments)]
-        started = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log, env=os.environ | environment)
+        command = [sys.executable, "-c", MAIN, *map(str, arguments)]
+        started = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
     try:
         yield started
     finally:

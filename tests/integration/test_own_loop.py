@@ -235,14 +235,24 @@ def test_a_fit_without_examples_counts_as_one_example_that_changes_nothing(netwo
     assert "no examples for model 1 of skipped" in caplog.text
 
 
-def test_a_masked_client_may_have_no_examples_except_in_its_first_round(network):
+def test_a_client_without_examples_counts_as_one_example_that_changes_nothing(network):
+    clients = {name: client_of(data, 1 if name == "North" else None) for name, data in DATA.items()}
+    network["North"].create_task("empty", fl.weights_of([np.zeros(2)]), rounds=1, min_updates=3, **UNSCORED)
+
+    assert network.train("empty", client=clients).model[0] == pytest.approx((60 * 2 + 100 * 4) / 161, abs=1e-5)
+
+
+def test_a_masked_member_sends_no_zeros_and_continues_when_it_has_examples(network):
+    """With North's zeros in the sum, South could subtract its own update and read East's."""
+
     def clients(empty_round):
         return {name: client_of(data, empty_round if name == "North" else None) for name, data in DATA.items()}
 
-    network["North"].create_task("empty", fl.weights_of([np.zeros(2)]), rounds=2, masking={"groups": 1}, **UNSCORED)
-    with pytest.raises(DataError, match="their number is your weight in all of empty"):
-        network.train("empty", client=clients(1), accept=True)
+    north = network["North"]
+    north.create_task("hidden", fl.weights_of([np.zeros(2)]), rounds=2, masking={"groups": 1}, **UNSCORED)
+    for number in (1, 2):
+        with pytest.raises(DataError, match=f"no examples in round {number}, .* could reveal another member's update"):
+            network.train("hidden", client=clients(number), accept=True)
+    assert north.msp_id not in [update.participant for update, _ in north.ledger.updates("hidden", 2)]
 
-    result = network.train("empty", client=clients(2), accept=True)
-
-    assert result.model[0] == pytest.approx(MEAN + (60 * 2 + 100 * 4) / 200, abs=1e-5)
+    assert network.train("hidden", client=clients(None), accept=True).model[0] == pytest.approx(2 * MEAN, abs=1e-5)

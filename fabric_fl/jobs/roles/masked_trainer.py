@@ -25,7 +25,7 @@ from fabric_fl.jobs.roles.update_file import own_update
 from fabric_fl.learning import TrainResult
 from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.trainer import SkippedRound, abilities
+from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import require_count
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.differencing import ExposedUpdate, ExposureError, exposures_to_accept
@@ -253,12 +253,6 @@ class MaskedRole:
         count = abilities(context.trainer).num_examples
         if count is None:
             self._trained[round_.j] = self._train(round_.j, round_.number)
-            if isinstance(self._trained[round_.j], SkippedRound):
-                raise DataError(
-                    f"your first `fit` has no examples, and their number is your weight in all of {context.task.id}",
-                    code="FL-DATA-EMPTY",
-                    remedy="Join this masked task when you have examples. Later rounds may have none.",
-                )
             examples = self._trained[round_.j].num_examples
         else:
             examples = require_count(count(context.training), f"{type(context.trainer).__name__}.num_examples returned")

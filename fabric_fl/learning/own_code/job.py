@@ -50,7 +50,7 @@ class Job:
             with which a PyTorch loop is differentially private.
         examples: The number of training examples, in a task from `weights_of`; otherwise 0.
         config: The task's `config`, which its creator has chosen.
-        skip: Call it if there are no examples in this round. The organisation then sends an update of zeros.
+        skip: Call it to send zeros in a round without examples. A task with masks or noise does not allow it.
     """
 
     epochs: int

@@ -235,11 +235,11 @@ def unrelated_members(models: np.ndarray, selected: np.ndarray, updates: np.ndar
         selected: The members that trained, `[round, update]`.
         updates: Their changes of the weights, `[round, update, weight]`.
     """
-    continuity, found = Continuity(), []
+    continuity, by_round = Continuity(), []
     for j, change in enumerate(np.diff(models.astype(np.float64), axis=0)):
         by_member = dict(zip(map(str, selected[j]), updates[j].astype(np.float64), strict=True))
-        found.append([int(member) for member in continuity.unrelated(str(j), str(j + 1), by_member, change)])
-    return found
+        by_round.append([int(member) for member in continuity.unrelated(str(j), str(j + 1), by_member, change)])
+    return by_round
 
 
 def score_scales(network: Network, first: np.ndarray, holdouts: Sequence[Examples]) -> np.ndarray:

@@ -176,8 +176,8 @@ def score_findings(
     for units, opened in _rounds(task, groups, settlements, openings) if merits else ():
         assessment = merit_rule.assess(units, opened, {unit: merits[unit] for unit in units})
         merits |= assessment.merits
-        for unit, found in _labels(task, units, opened, assessment.helped):
-            labels[unit].append(found)
+        for unit, of_update in _labels(task, units, opened, assessment.helped):
+            labels[unit].append(of_update)
     merits |= {account.participant: account for account in accounts}
     totals, means = contributions(task, settlements).totals, _mean_contributions(settlements)
     scored = [
@@ -243,18 +243,18 @@ def _labels(
     # The novelty score never exceeds the score for the loss, so the part that only reflects harm is subtracted.
     novelty = median_high(max(abs(new - min(0, score)) for score, new in scores) for scores in given.values())
     for unit, tally in helped.items():
-        found, key = set(), unrelated_key(task.trainers, unit)
+        labels, key = set(), unrelated_key(task.trainers, unit)
         if effect >= _MEASURABLE and _is_majority([scores == (0, 0) for scores in given[unit]]):
-            found.add("zero")
+            labels.add("zero")
         elif novelty >= _MEASURABLE and _is_copy(given[unit], max(1, novelty // _NEGLIGIBLE)):
-            found.add("copy")
+            labels.add("copy")
         elif _is_majority([key in each.metrics for scorer, each in openings.items() if scorer not in units[unit]]):
-            found.add("unrelated")
+            labels.add("unrelated")
         if tally.score < 0:
-            found.add("negative")
+            labels.add("negative")
         if _is_clearly_harmful(tally, [score for score, _ in given[unit]]):
-            found.add("clearly harmful")
-        yield unit, found
+            labels.add("clearly harmful")
+        yield unit, labels
 
 
 def _is_clearly_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:

@@ -107,8 +107,8 @@ def test_the_gradient_covers_all_batches_of_a_data_set_and_of_a_sequence(keras, 
     model = keras.Sequential([keras.Input((4,)), keras.layers.Dense(1)])
     model.compile("sgd", "mse")
     for holdout in (tensorflow().data.Dataset.from_tensor_slices(DATA).batch(10), Batches()):
-        found, expected = OwnTask(tmp_path, model).slopes(holdout, model=model, evaluate=evaluate)
-        assert found == pytest.approx(expected, rel=0.01, abs=0.005)
+        slopes, expected = OwnTask(tmp_path, model).slopes(holdout, model=model, evaluate=evaluate)
+        assert slopes == pytest.approx(expected, rel=0.01, abs=0.005)
 
 
 def test_jax_has_a_gradient_if_the_loss_is_given(tmp_path, caplog):
@@ -120,9 +120,9 @@ def test_jax_has_a_gradient_if_the_loss_is_given(tmp_path, caplog):
     model = {"w": jnp.zeros((4, 1)), "b": jnp.zeros(1), "step": jnp.array(0)}
     task, options = OwnTask(tmp_path, model), {"model": model, "evaluate": loss}
 
-    found, expected = task.slopes(DATA, loss=loss, **options)
+    slopes, expected = task.slopes(DATA, loss=loss, **options)
 
-    assert found == pytest.approx(expected, rel=0.01)
+    assert slopes == pytest.approx(expected, rel=0.01)
     assert task.slopes(DATA, **options)[0] is None
     assert "scores by" not in caplog.text
     assert task.slopes(DATA, loss=lambda model, batch: 2 * loss(model, batch), **options)[0] is None

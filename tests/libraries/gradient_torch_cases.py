@@ -32,9 +32,9 @@ def on_all(net, _data):
     ids=["tensors", "arrays", "data set", "loader", "list of batches"],
 )
 def test_a_classifier_has_a_gradient_without_further_code(tmp_path, holdout):
-    found, expected = OwnTask(tmp_path, network()).slopes(holdout, model=network, evaluate=on_all)
-    assert found == pytest.approx(expected, rel=0.01, abs=2e-4)
-    assert len(found) == 8  # with the running statistics
+    slopes, expected = OwnTask(tmp_path, network()).slopes(holdout, model=network, evaluate=on_all)
+    assert slopes == pytest.approx(expected, rel=0.01, abs=2e-4)
+    assert len(slopes) == 8  # with the running statistics
 
 
 def test_evaluate_may_take_the_mean_of_unequal_batches(tmp_path):
@@ -43,8 +43,8 @@ def test_evaluate_may_take_the_mean_of_unequal_batches(tmp_path):
         return {"loss": np.mean([mse_loss(net(x)[:, 0], y).item() for x, y in loader])}
 
     loader = DataLoader(TensorDataset(X, X[:, 1] + 1), 45)
-    found, expected = OwnTask(tmp_path, network(1)).slopes(loader, model=network(1), evaluate=evaluate)
-    assert found == pytest.approx(expected, rel=0.01, abs=5e-4)
+    slopes, expected = OwnTask(tmp_path, network(1)).slopes(loader, model=network(1), evaluate=evaluate)
+    assert slopes == pytest.approx(expected, rel=0.01, abs=5e-4)
 
 
 def test_another_loss_has_a_gradient_only_if_it_is_given(tmp_path, caplog):
@@ -54,9 +54,9 @@ def test_another_loss_has_a_gradient_only_if_it_is_given(tmp_path, caplog):
     net = network(1).requires_grad_(False)
     task, holdout, options = OwnTask(tmp_path, net), (X, X[:, :1] + 9), {"model": net, "evaluate": loss}
 
-    found, expected = task.slopes(holdout, loss=loss, **options)
+    slopes, expected = task.slopes(holdout, loss=loss, **options)
 
-    assert found == pytest.approx(expected, rel=0.01, abs=2e-3)
+    assert slopes == pytest.approx(expected, rel=0.01, abs=2e-3)
     assert not any(tensor.requires_grad or tensor.grad is not None for tensor in net.parameters())
     assert task.slopes(holdout, **options)[0] is None
     assert "scores by" not in caplog.text
@@ -73,8 +73,8 @@ def test_a_model_in_16_bits_has_nearly_the_gradient_of_one_in_32(tmp_path):
 
     task = OwnTask(tmp_path, network())
     exact = task.slopes((X, Y), model=network(), evaluate=evaluate)[1]
-    found = task.slopes((X.bfloat16(), Y), model=network().bfloat16(), evaluate=evaluate)[0]
-    assert found == pytest.approx(exact, abs=0.03 * max(map(abs, exact)))
+    slopes = task.slopes((X.bfloat16(), Y), model=network().bfloat16(), evaluate=evaluate)[0]
+    assert slopes == pytest.approx(exact, abs=0.03 * max(map(abs, exact)))
 
 
 def test_a_loss_that_has_agreed_is_tried_again_and_one_that_never_has_is_not(tmp_path):
@@ -84,11 +84,11 @@ def test_a_loss_that_has_agreed_is_tried_again_and_one_that_never_has_is_not(tmp
         def evaluate(net, data):
             return {"loss": on_all(net, data)["loss"] + offsets[-1]}
 
-        trainer, found = task.trainer((X, Y), (X, Y), model=network, fit=print, evaluate=evaluate), []
+        trainer, has_gradient = task.trainer((X, Y), (X, Y), model=network, fit=print, evaluate=evaluate), []
         for agrees in rounds:
             offsets.append(0 if agrees else 0.01)
-            found.append(trainer.holdout_gradient(task.training, task.initial) is not None)
-        return found
+            has_gradient.append(trainer.holdout_gradient(task.training, task.initial) is not None)
+        return has_gradient
 
     assert agreeing(True, False, True) == [True, False, True]
     assert agreeing(False, True) == [False, False]

@@ -196,10 +196,10 @@ class OwnKerasChecks:
             )
             options["evaluate"] = lambda model, data: {"loss": float(as_array(options["loss"](model, data)))}
 
-        found, expected = OwnTask(tmp_path, model).slopes((images, np.arange(700) % 3), **options)
+        slopes, expected = OwnTask(tmp_path, model).slopes((images, np.arange(700) % 3), **options)
 
-        assert found == pytest.approx(expected, rel=0.01, abs=5e-4)
-        assert len(found) == 8
+        assert slopes == pytest.approx(expected, rel=0.01, abs=5e-4)
+        assert len(slopes) == 8
 
     def test_there_is_no_gradient_if_evaluate_has_another_loss_than_the_compiled_one(self, keras, tmp_path):
         def evaluate(model, data):

@@ -70,8 +70,8 @@ class OwnTask:
             return trainer.evaluate(self.training, moved(name, length))["loss"]
 
         gradient = trainer.holdout_gradient(self.training, moved(next(iter(start)), 0))
-        found = None if gradient is None else [np.vdot(gradient[name], directions[name]) for name in start]
-        return found, [(loss(name, step) - loss(name, -step)) / (2 * step) for name in start]
+        slopes = None if gradient is None else [np.vdot(gradient[name], directions[name]) for name in start]
+        return slopes, [(loss(name, step) - loss(name, -step)) / (2 * step) for name in start]
 
 
 def accuracy_of_example(name):

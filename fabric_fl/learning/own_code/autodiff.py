@@ -54,9 +54,9 @@ class Autodiff(ABC):
         layers = [layer for layer in self._normalisations() if self._places.keys() >= set(map(id, layer[:4]))]
         derived = {id(statistic) for layer in layers for statistic in (layer.mean, layer.variance)}
         places = [place for place, part in enumerate(self._sent) if id(part.value) not in derived]
-        value, found = self._differentiate(loss, batch, [self._sent[place].value for place in places])
+        value, gradients = self._differentiate(loss, batch, [self._sent[place].value for place in places])
         slopes = [np.zeros(part.shape, np.float32) for part in self._sent]
-        for place, slope in zip(places, found, strict=True):
+        for place, slope in zip(places, gradients, strict=True):
             if slope is not None:
                 slopes[place] = as_array(slope)
         # The libraries' kernels give no gradient by running statistics. It follows from that by scale and offset.

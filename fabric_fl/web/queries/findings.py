@@ -33,9 +33,9 @@ class Findings:
     newest: int | None = None
 
     @classmethod
-    def of(cls, found: ScoreFindings, newest: int | None = None) -> Findings:
+    def of(cls, findings: ScoreFindings, newest: int | None = None) -> Findings:
         """Return the findings for a page; `newest` is how many recent rounds were examined, or None for all."""
-        return cls(found.idle, found.reasons, found.indistinct, newest)
+        return cls(findings.idle, findings.reasons, findings.indistinct, newest)
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -56,5 +56,5 @@ def recent_findings(reading: Snapshot, name: str) -> Findings:
     count = max(_FEWEST_ROUNDS, _SCORES // (task.k * len(task.validators)))
     read = settled[-count:]
     openings = (opening for settlement in read for opening in records_under(reading, Opening, name, settlement.round))
-    found = score_findings(task, settled, openings, records_under(reading, Merit, name))
-    return Findings.of(found, count if len(settled) > count else None)
+    findings = score_findings(task, settled, openings, records_under(reading, Merit, name))
+    return Findings.of(findings, count if len(settled) > count else None)

@@ -23,15 +23,15 @@ ROUNDING = 0.006
 
 def claims(note):
     """Return what a note says about a member; anything that the check does not understand fails it."""
-    found = re.fullmatch(
+    claim = re.fullmatch(
         r"(?:The contribution of (?P<low>\w+)|The updates of (?P<idle>\w+) were (?P<kinds>.+) of (?P<rounds>\d+) "
         r"scored rounds?\. Its contribution) is (?P<value>\d\.\d\d)(?:, (?P<why>.+?))?\."
         r"(?: (?:Updates can|Noise and) .+)?",
         note,
     )
-    assert found, note
-    counts = {kind: int(count) for kind, count in re.findall(r"(zero|harmful)\D* in (\d+)", found["kinds"] or "")}
-    return found["low"] or found["idle"], float(found["value"]), found["why"] or "", counts, found["rounds"]
+    assert claim, note
+    counts = {kind: int(count) for kind, count in re.findall(r"(zero|harmful)\D* in (\d+)", claim["kinds"] or "")}
+    return claim["low"] or claim["idle"], float(claim["value"]), claim["why"] or "", counts, claim["rounds"]
 
 
 def check(settlements, notes):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
@@ -85,6 +86,8 @@ def run(
     else:
         _require_unused("a simulation, which has no `task`", nodes=nodes, processes=processes, directory=directory)
         _require_unused("the organisation that passes `create`", **({} if create else fields))
+    # Otherwise gRPC starts its threads again in each fork, such as a DataLoader's worker, where they sometimes crash.
+    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
     project = Project.read(app)
     project.require_flower()
     from fabric_fl.flower import server, task_setup  # They import flwr.

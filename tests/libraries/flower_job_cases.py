@@ -1,6 +1,7 @@
 """`fabric-fl run` as one organisation's job: separate processes and folders, restarts, and what is refused."""
 
 import contextlib
+import os
 import signal
 import subprocess
 import sys
@@ -24,6 +25,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)  # Tests that a shell r
 main()
 """
 NUMBERS = count()
+ENVIRONMENT = dict(os.environ)  # before `fl.flower.run` has added to it
 ALONE = "min_train_nodes=1, min_evaluate_nodes=1, min_available_nodes=1"
 
 
@@ -43,7 +45,7 @@ def process(folder, *arguments):
     folder.mkdir(exist_ok=True)
     with (folder / "log").open("a") as log:
         command = [sys.executable, "-c", MAIN, *map(str, arguments)]
-        started = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
+        started = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log, env=ENVIRONMENT)
     try:
         yield started
     finally:
@@ -76,6 +78,20 @@ def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_hold
     assert sum(score.payment for score in network["North"].result(task).scores.values()) > 380
     with process(tmp_path, "audit", task, "--profile", network["South"].profile) as audit:
         assert audit.wait() == 0, (tmp_path / "log").read_text()
+
+
+def test_a_fork_of_the_client_app_gets_no_threads_of_grpc(network, tmp_path):
+    """They crash a DataLoader's worker now and then."""
+    forking = """
+    if not (child := os.fork()):
+        os._exit(len(os.listdir("/proc/self/task")))
+    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 1
+    gradient = x.T"""
+    app = write_app(tmp_path / "app", options=ALONE, changes=[("\n    gradient = x.T", forking)])
+    where = ["--task", "forks", "--profile", network["North"].profile, "--node-config", "partition-id=0"]
+
+    with process(tmp_path, "run", app, *where, "--create", "--fields", "trainers=['North']") as job:
+        assert job.wait() == 0, (tmp_path / "log").read_text()
 
 
 def test_ctrl_c_ends_a_job_without_waiting_for_its_training(network, tmp_path):

@@ -71,6 +71,7 @@ class Equivalent:
 class _Round(NamedTuple):
     """What a strategy has made of a round's replies. Models are flat, and updates are initial minus final weights."""
 
+    number: int
     before: Array
     updates: Int32
     f: int
@@ -151,10 +152,10 @@ def _gives_the_same(
     rounds: Sequence[_Round], server: Mapping[str, Any], aggregation: Mapping[str, Any], *, is_weighted: bool
 ) -> bool:
     state = server_step(server).init(rounds[0].before)
-    for j, round_ in enumerate(rounds, 1):
+    for round_ in rounds:
         counts = round_.counts if is_weighted else (1,) * len(round_.counts)
         mean = _mean_update(aggregation, round_.updates, round_.f, counts)
-        state = server_step(step_for_model(server, j)).apply({**state, "w": round_.before}, mean)
+        state = server_step(step_for_model(server, round_.number)).apply({**state, "w": round_.before}, mean)
         rounding = np.abs(round_.after) * np.finfo(np.float32).eps * len(round_.counts)
         allowed = _TOLERANCE * np.abs(round_.after - round_.before).max() + rounding
         if not (np.abs(state["w"] - round_.after) <= allowed).all():
@@ -213,12 +214,13 @@ def _run_trial(
     rounds, evaluation, random = [], None, np.random.default_rng(0)
     arrays = len(grid.nodes) * (len(model) + model.count_bytes() // 10_000)  # A large array counts as several.
     last = min(call["num_rounds"], max(_LEAST_ROUNDS, _MOST_ARRAYS // arrays))
-    for number in range(1, last + 1):
+    numbers = [1, 1] if last == 1 else range(1, last + 1)  # The last one has huge updates, so one must precede it.
+    for place, number in enumerate(numbers, 1):
         if not (messages := list(trial.configure_train(number, model, train, grid))):
             remedy = "Let nodes train, with a `fraction_train` above 0."
             raise FlowerAppError(f"{type(trial).__name__} lets no node train in round {number}", remedy=remedy)
         common_message(messages, model)
-        before, f = arrays_of(model), _HUGE_F if number == last else _USUAL_F
+        before, f = arrays_of(model), _HUGE_F if place == len(numbers) else _USUAL_F
         # Short and long updates, of small and large nodes, so that any limit or other weighting shows.
         lengths = random.permutation(np.geomspace(0.01, 2, len(messages)))[:, None] * 2**_USUAL_F
         updates = np.rint(lengths * random.normal(size=(len(messages), _flat(before).size))).astype(np.int32)
@@ -229,7 +231,7 @@ def _run_trial(
         ]
         aggregated = arrays_of(trial.aggregate_train(number, replies)[0] or record_of(before))
         after = before | {name: aggregated[name] for name in _real(before)}
-        rounds.append(_Round(_flat(before), updates, f, counts, _flat(after)))
+        rounds.append(_Round(number, _flat(before), updates, f, counts, _flat(after)))
         model = record_of(after)
         if asked := list(trial.configure_evaluate(number, model, evaluate, grid)):
             message = common_message(asked, model)

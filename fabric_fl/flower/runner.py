@@ -110,9 +110,7 @@ def run(
         if (existing := next(iter(part.members)).ledger.find_task(part.task)) is not None:
             config = config.for_task(existing, accept=accept_config)
         elif create and config.public:
-            logger.warning(
-                "the task will publish your run config, unless you `--withhold` it: %s", ", ".join(config.public)
-            )
+            logger.warning("the new task publishes these values of your run config: %s", ", ".join(config.public))
         return server.serve(server_app, project, config, part)
 
 

@@ -6,6 +6,7 @@ import copy
 import io
 import logging
 import os
+import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager, redirect_stdout, suppress
@@ -24,7 +25,7 @@ _MOST_FOLDERS = 1000
 def trial_copy(strategy: Strategy, substitutes: dict[int, Any]) -> Iterator[Strategy]:
     """Yield a deep copy of a strategy, in a temporary working directory with the same folders as the real one.
 
-    An attribute that names an existing folder names a temporary one instead. What cannot be copied, such as an open
+    An attribute with an absolute path gets a temporary one instead. What cannot be copied, such as an open
     file, is shared. `substitutes` has objects to use in place of copies, by the `id` of the original.
     """
     trial = copy.copy(strategy)
@@ -37,10 +38,18 @@ def trial_copy(strategy: Strategy, substitutes: dict[int, Any]) -> Iterator[Stra
             Path(temporary, folder).mkdir(exist_ok=True)
         for attributes in (vars(part) for part in parts_of(trial) if id(part) not in originals):
             for name, value in attributes.items():
-                if isinstance(value, str | Path) and os.path.isabs(value) and os.path.isdir(value):  # noqa: PTH112, PTH117 - Any text is allowed.
-                    attributes[name] = type(value)(tempfile.mkdtemp(dir=temporary) + os.sep)
+                if isinstance(value, str | Path) and Path(value).is_absolute():
+                    with suppress(OSError, ValueError):  # Not every such text is a path.
+                        attributes[name] = type(value)(_stand_in(value, tempfile.mkdtemp(dir=temporary)))
         with chdir(temporary), redirect_stdout(io.StringIO()), replaced(logging.getLogger("flwr"), "disabled", True):
             yield trial
+
+
+def _stand_in(path: str | Path, folder: str) -> str:
+    """Return what replaces an absolute path: an empty folder, or a file of the same name and content in it."""
+    if Path(path).is_dir():
+        return folder + os.sep
+    return shutil.copy(str(path), folder) if Path(path).is_file() else str(Path(folder, Path(path).name))
 
 
 def _folders_here() -> Iterator[Path]:

@@ -1,5 +1,6 @@
 """Which rule of a task gives the same models as a Flower strategy, and which strategies have none."""
 
+import shutil
 import threading
 from pathlib import Path
 
@@ -60,8 +61,9 @@ def counted(count):
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_flowers_strategies_have_their_rules(strategy, server, rule):
-    settings = equivalent(strategy)
+@pytest.mark.parametrize("rounds", [1, 12])
+def test_flowers_strategies_have_their_rules(strategy, server, rule, rounds):
+    settings = equivalent(strategy, rounds=rounds)
 
     assert (settings.server, settings.aggregation, settings.k, settings.is_weighted) == (
         server,
@@ -83,15 +85,18 @@ def test_a_trial_saves_into_no_folder_of_the_app(tmp_path, monkeypatch):
         def aggregate_train(self, server_round, replies):
             for folder in (self.path, self.text, "runs/today"):
                 Path(folder, "model").write_text("made up")
+            Path(self.best).write_text(Path(self.best).read_text() + " and made up")
             return super().aggregate_train(server_round, replies)
 
     (tmp_path / "runs/today").mkdir(parents=True)
     monkeypatch.chdir(tmp_path)
     strategy = Saving()
     strategy.path, strategy.text = tmp_path, str(tmp_path / "runs")
+    strategy.best = shutil.copy(__file__, tmp_path / "best")
 
     assert equivalent(strategy).server == PLAIN
     assert list(tmp_path.rglob("model")) == []
+    assert strategy.best.read_text() == Path(__file__).read_text()
 
 
 def test_a_strategy_that_needs_the_real_shapes_and_holds_a_lock_is_compared_and_stays_as_it_was():

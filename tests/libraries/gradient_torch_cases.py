@@ -47,6 +47,18 @@ def test_evaluate_may_take_the_mean_of_unequal_batches(tmp_path):
     assert slopes == pytest.approx(expected, rel=0.01, abs=5e-4)
 
 
+def test_the_gradient_learns_nothing_if_evaluate_returns_to_training_mode(tmp_path):
+    def evaluate(net, data):
+        metrics = on_all(net, data)
+        net.train()
+        return metrics
+
+    net = network()
+    slopes, expected = OwnTask(tmp_path, net).slopes((X, Y), model=net, evaluate=evaluate)
+    assert net[1].num_batches_tracked == 0
+    assert slopes == pytest.approx(expected, rel=0.01, abs=2e-4)
+
+
 def test_another_loss_has_a_gradient_only_if_it_is_given(tmp_path, caplog):
     def loss(net, batch):
         return l1_loss(net(batch[0]), batch[1])

@@ -90,6 +90,7 @@ class _PyTorch(Autodiff):
         self.usual_loss = partial(_cross_entropy_or_squared_error, device=weights.device)
 
     def _differentiate(self, loss: BatchLoss, batch: Any, tensors: Sequence[Any]) -> Slopes:
+        self._net.eval()  # `evaluate` may end in training mode, in which BatchNorm would learn from the holdout.
         return _with_torch(partial(loss, self._net, batch), tensors)
 
     def _normalisations(self) -> Iterator[_Normalisation]:

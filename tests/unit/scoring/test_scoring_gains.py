@@ -128,6 +128,13 @@ def test_a_coarse_loss_is_compared_between_both_ends_of_each_movement(rounding):
     assert counts[0] == counts[1] > counts[2] == 4 * 4  # Small steps are tried in two rounds.
 
 
+@pytest.mark.parametrize("largest", [1e-3, 1e-4, 3e-5])
+def test_gains_that_are_tiny_beside_a_float32_loss_keep_their_shares(largest):
+    exact = largest * np.linspace(0.1, 1, 10)
+    gained = Differences().gains(lambda offset: float(np.float32(2.3 - offset[0])), exact[:, None])
+    assert abs(gained / gained.sum() - exact / exact.sum()).sum() / 2 < 0.005
+
+
 def test_one_coarse_round_does_not_end_the_small_steps():
     movements, differences = small_round()[0], Differences()
     for _ in range(3):

@@ -19,7 +19,6 @@ from fabric_fl.learning.task_config import Scalar, config_text
 from fabric_fl.participant import connect
 from fabric_fl.sdk.local import local_network
 from fabric_fl.sdk.result import Result
-from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 if TYPE_CHECKING:
     from fabric_fl.flower.background_job import BackgroundJob
@@ -29,7 +28,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 SIMULATED_TASK = "app"
-_FLOWERS_NODES = 2
+_USUAL_NODES = 3  # Flower has two, but scores and masks need three.
 _SIMULATED_BUDGET = 10_000
 _POLL_S = 1.0
 
@@ -65,8 +64,8 @@ def run(
         withhold: Names in the run config that the new task must not publish, such as a token's or a seed's.
         masked: Create a masked task (secure aggregation), or join the task only if it is masked.
         loss: The name of the metric that scores the models; by default, the only one that ends in loss.
-        nodes: In a simulation, the number of organisations. By default, that of the app's own simulation, or else two
-            as in Flower; with masks at least three.
+        nodes: In a simulation, the number of organisations. By default, that of the app's own simulation, or else three,
+            which scores and masks need.
         processes: In a simulation, how many processes run the ClientApps. By default, they take turns in this one.
         directory: In a simulation, the folder that keeps the network, as for `local_network`.
         task: ID of the task.
@@ -102,7 +101,7 @@ def run(
     with project.importable(), ExitStack() as resources:
         server_app = server.load_server_app(project)
         if task is None:
-            usual = max(project.nodes or _FLOWERS_NODES, MIN_GROUP_SIZE if fields.get("masking") else 1)
+            usual = project.nodes or _USUAL_NODES
             network = {"processes": processes, "directory": directory}
             part = _simulation(resources, usual if nodes is None else nodes, network, own, fields, options)
         else:

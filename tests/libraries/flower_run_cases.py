@@ -109,7 +109,7 @@ def test_a_simulation_in_a_directory_continues_after_an_error_in_the_server_app(
     result = fl.flower.run(write_app(app), directory=tmp_path / "network")
 
     assert result.number == 4
-    assert_same(saved(Path.cwd()), flowers(app, 2))
+    assert_same(saved(Path.cwd()), flowers(app, 3))
     assert "your app's Python files differ" in caplog.text
 
 

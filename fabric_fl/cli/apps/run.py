@@ -32,7 +32,7 @@ _SETTINGS: dict[str, Any] = {"metavar": "SETTINGS", "multiple": True}
 @click.option("--withhold", metavar="NAME", multiple=True, help="Do not publish this value of the run config.")
 @click.option("--masked", is_flag=True, help="Mask the updates (secure aggregation); join only a task that does.")
 @click.option("--loss", metavar="NAME", help="The metric that scores models. Default: the only one that ends in loss.")
-@click.option("--nodes", type=click.IntRange(1), help="Organisations in a simulation. Default: as in Flower.")
+@click.option("--nodes", type=click.IntRange(1), help="Organisations in a simulation. Default: the app's, or 3.")
 @click.option("--processes", type=click.IntRange(1), help="Processes in which a simulation's ClientApps run.")
 @click.option("--directory", type=click.Path(path_type=Path), help="Keep a simulation's network in this folder.")
 @click.option(

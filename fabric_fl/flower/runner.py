@@ -64,8 +64,8 @@ def run(
         withhold: Names in the run config that the new task must not publish, such as a token's or a seed's.
         masked: Create a masked task (secure aggregation), or join the task only if it is masked.
         loss: The name of the metric that scores the models; by default, the only one that ends in loss.
-        nodes: In a simulation, the number of organisations. By default, that of the app's own simulation, or else three,
-            which scores and masks need.
+        nodes: In a simulation, the number of organisations. By default, that of the app's own simulation, or else
+            three, which scores and masks need.
         processes: In a simulation, how many processes run the ClientApps. By default, they take turns in this one.
         directory: In a simulation, the folder that keeps the network, as for `local_network`.
         task: ID of the task.

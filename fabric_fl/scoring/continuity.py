@@ -1,11 +1,14 @@
 """Find the updates that do not continue their sender's earlier work, such as noise and copies with added noise.
 
 A member's records leave the same trace in each of its updates, and noise and copies lack that trace. The test needs no
-held-out records. An update is *unrelated* if both of these hold:
+held-out records. An update is *unrelated* if all of these hold:
 
 1. It resembles the model's last change, or another member's last update, at least as much as its sender's last one.
 2. With the model's last change taken out, it still resembles that other member more, or it resembles its sender's last
    update less than half as much as is typical.
+3. What remains then is close to that other member's last update, or resembles its sender's last update and the round's
+   other updates no more than noise would. Training can be erratic enough to hide the trace, as when an epoch ends with
+   a batch of one record, but it still moves in the few directions in which the others' training does.
 
 Resemblance is the cosine. Another member counts only if the sender follows it more than it follows the sender, so that
 a member is not blamed for being copied. `bench/pay/idling.py` measures what the test finds, and its false alarms.
@@ -31,6 +34,12 @@ _MIN_MEMBERS, _MIN_WEIGHTS = 3, 8
 
 _MIN_COSINE = 0.2
 """If the typical update resembles its sender's last one less than this, honest updates cannot be recognised either."""
+
+_CLOSE = 0.5
+"""The cosine from which an update is taken for a copy of another."""
+
+_CHANCE, _MIN_CHANCE = 2.5, 0.1
+"""Noise in n weights has cosines of about 1 / √n. Up to `_CHANCE` times that, or `_MIN_CHANCE`, counts as chance."""
 
 _ROUNDING = 1e-3
 """What remains of an update without the model's last change is a rounding error, if it is this much shorter."""
@@ -92,16 +101,26 @@ def _are_unrelated(now: Float64, before: Float64, change: Float64) -> npt.NDArra
     """Apply the test to the members' updates and their last ones, `[members, weights]`, and the model's last change."""
     now, before, change = _directions(now), _directions(before), _directions(change)
     whole = _products(now, before)
-    rest = _products(*(_directions(each - _products(each, change[None]) * change, _ROUNDING) for each in (now, before)))
+    new, old = (_directions(each - _products(each, change[None]) * change, _ROUNDING) for each in (now, before))
+    rest = _products(new, old)
     typical = median_high(rest.diagonal())
     is_replay = whole.diagonal() <= np.maximum(0, _products(now, change[None])[:, 0])
-    has_no_trace = rest.diagonal() < typical / 2
-    return np.asarray((typical >= _MIN_COSINE) & (is_replay | _follows(whole)) & (has_no_trace | _follows(rest)))
+    has_no_trace = (rest.diagonal() < typical / 2) | _follows(rest)
+    is_forged = (has_no_trace & _are_like_noise(new, rest.diagonal())) | _follows(rest, _CLOSE)
+    return np.asarray((typical >= _MIN_COSINE) & (is_replay | _follows(whole)) & is_forged)
 
 
-def _follows(cosines: Float64) -> npt.NDArray[np.bool_]:
+def _are_like_noise(directions: Float64, own: Float64) -> npt.NDArray[np.bool_]:
+    """Return whether chance explains each update's cosines with the others, and that with its sender's last (`own`)."""
+    cosines = _products(directions, directions)
+    np.fill_diagonal(cosines, own)
+    return np.asarray(np.square(cosines).mean(axis=1) < max(_MIN_CHANCE**2, _CHANCE**2 / directions.shape[1]))
+
+
+def _follows(cosines: Float64, least: float = -1.0) -> npt.NDArray[np.bool_]:
     """Return whether each member follows another; `cosines[i, j]` compares i's update with j's last one."""
-    return np.asarray((cosines > np.maximum(cosines.diagonal()[:, None], cosines.T) + _ROUNDING**2).any(axis=1))
+    to_beat = np.maximum(cosines.diagonal()[:, None], cosines.T).clip(min=least)
+    return np.asarray((cosines > to_beat + _ROUNDING**2).any(axis=1))
 
 
 def _directions(vectors: Float64, shortest: float = 0.0) -> Float64:

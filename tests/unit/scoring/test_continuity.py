@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 
 import numpy as np
 import pytest
 from organisations import ORGANISATIONS, TASK, patients
+from sklearn.datasets import load_digits
 from specifications import specification
 
 from fabric_fl import Result
@@ -67,6 +69,38 @@ def test_an_aborted_round_is_forgotten():
 
 def test_nobody_is_tested_after_a_round_that_was_not_scored():
     assert after_one_round().unrelated("2", "3", HONEST | {"d": FRESH}, COMMON) == ()
+
+
+def rounds_on_digits(seed, records, *, replays=False):
+    """Imitate examples/digits.py for members with so many records, and count each one's unrelated updates."""
+    random, (images, labels) = np.random.default_rng(seed), load_digits(return_X_y=True)
+    x, y = np.c_[images / 16, np.ones(len(images))], np.eye(10)[labels]
+    own = {name: random.permutation(range(n, 1500, 3))[:count] for n, (name, count) in enumerate(records.items())}
+
+    def update(rows):
+        local = weights.copy()
+        for batch in np.split(random.permutation(rows), range(16, len(rows), 16)):
+            odds = np.exp(x[batch] @ local)
+            local -= 0.1 * x[batch].T @ (odds / odds.sum(1, keepdims=True) - y[batch]) / len(batch)
+        return (local - weights).ravel()
+
+    continuity, weights, change, found = Continuity(), random.uniform(-0.28, 0.28, (65, 10)), None, []
+    for j in range(10):
+        updates = {name: update(rows) for name, rows in own.items()}
+        if replays and change is not None:
+            updates["East"] = change + 0.3 * change.std() * random.normal(size=change.shape)
+        change = np.mean([*updates.values()], axis=0)
+        found += continuity.unrelated(str(j), str(j + 1), updates, change)
+        weights = weights + change.reshape(weights.shape)
+    return Counter(found)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_last_batch_of_two_records_is_not_taken_for_a_replay_with_noise(seed):
+    records = {"North": 400, "South": 410, "East": 402}
+
+    assert max(rounds_on_digits(seed, records).values(), default=0) < 3
+    assert rounds_on_digits(seed, records, replays=True)["East"] >= 6
 
 
 @pytest.mark.parametrize("trained", [slice(None), slice(-2000, None)], ids=["all weights", "only the head"])

@@ -48,7 +48,7 @@ _ROUNDING = 1e-3
 def is_tested(task: Task) -> bool:
     """Return whether a task's updates can be tested.
 
-    Masks hide single updates. Noise and server momentum gave false alarms in 8% of the simulated tasks or more,
+    Masks hide single updates. Noise and server momentum gave false alarms in 6% of the simulated tasks or more,
     and SCAFFOLD removes on purpose what is particular to a member's records.
     """
     has_no_trace = task.privacy is not None or task.server.step == "fedavgm" or task.training.algorithm == SCAFFOLD

@@ -83,6 +83,7 @@ def imported(tree: ast.AST) -> set[str]:
 def test_rules_import_nothing_that_differs_between_processes(path):
     allowed = {"collections", "dataclasses", "contextlib", "types", "typing", "fl_chaincode", "re", "hashlib", "json"}
     allowed |= {"decimal", "functools"} if path.name == DECIMAL else frozenset()
+    allowed |= {"functools"} if path.name == "codec.py" else frozenset()  # It caches records by their bytes.
     assert imported(ast.parse(path.read_text())) <= allowed
 
 

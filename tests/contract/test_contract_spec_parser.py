@@ -36,7 +36,8 @@ BAD_STEPS = [
     ("FL-JSON-FIELD", {**STEPS[0], "momentum": "0.9"}),
     ("FL-JSON-FIELD", {**STEPS[0], "momentum": None}),
     ("FL-JSON-FIELD", {**STEPS[3], "beta_1": "0.9"}),
-    ("FL-JSON-FIELD", {**ADAM, "bias_correction": "1"}),
+    ("FL-ARGUMENT-INVALID", {**ADAM, "bias_correction": "1"}),
+    ("FL-JSON-FIELD", {**ADAM, "step": "fedyogi", "bias_correction": 1}),
 ]
 
 RULES = [

@@ -58,10 +58,21 @@ def run(
     app: Path,
     run_config: tuple[str, ...],
     node_config: tuple[str, ...],
-    fields: tuple[str, ...],
+    withhold: tuple[str, ...],
+    masked: bool,
+    loss: str | None,
+    nodes: int | None,
+    processes: int | None,
+    directory: Path | None,
+    task: str | None,
+    profile: Path | None,
+    create: bool,
     budget: int | None,
+    fields: tuple[str, ...],
+    accept_config: bool,
+    accept: tuple[str, ...],
+    without_noise: bool,
     out: Output,
-    **options: Any,
 ) -> None:
     """Run the Flower App in the folder APP without a server, with every round verified, scored and paid.
 
@@ -76,14 +87,32 @@ def run(
     given = {name: value for text in fields for name, value in parse_settings(text).items()}
     if unknown := [name for name in given if name not in FIELDS or name in ("id", "model")]:
         raise click.UsageError(f"--fields cannot set {unknown[0]}. `fabric-fl task fields` lists the fields.")
-    for name, texts in ("run_config", run_config), ("node_config", node_config):
-        options[name] = {key: value for text in texts for key, value in flattened(parse_settings(text)).items()}
-    is_kept = options["task"] or options["directory"]
+
+    def settings(texts: tuple[str, ...]) -> dict[str, Any]:
+        return {name: value for text in texts for name, value in flattened(parse_settings(text)).items()}
+
     with (
-        interruptible((options["task"] or "the simulation") if is_kept else None),
+        interruptible(task or ("the simulation" if directory else None)),
         contextlib.redirect_stdout(sys.stderr),  # What the app prints is no result.
     ):
-        result = flower.run(app, **options, **(given | ({} if budget is None else {"budget": budget})))
+        result = flower.run(
+            app,
+            run_config=settings(run_config),
+            node_config=settings(node_config),
+            withhold=withhold,
+            masked=masked,
+            loss=loss,
+            nodes=nodes,
+            processes=processes,
+            directory=directory,
+            task=task,
+            profile=profile,
+            create=create,
+            accept_config=accept_config,
+            accept=accept,
+            without_noise=without_noise,
+            **given | ({} if budget is None else {"budget": budget}),
+        )
     value = {
         "task": result.committed.task.id,
         "model": result.number,

@@ -90,7 +90,7 @@ def test_the_members_of_a_masking_group_are_told_who_was_missing(tmp_path, worke
     (group,) = (group for group in consortium.ledgers[absent].task(TASK).groups if absent in group)
     said = (
         "task-1, round 1: model 1 lacks your update. A masked update counts only with its whole group, which lacked "
-        "Org6MSP (Org6MSP)."
+        "Org6MSP."
     )
     assert {msp_id: warnings(own) for msp_id, own in notices.items()} == {
         msp_id: [said] * (msp_id in group) for msp_id in present

@@ -59,7 +59,7 @@ def test_rejected_update_of_an_older_program_is_explained_in_notices_progress_an
     for participant in participants:
         participant._member.notify = said[participant.msp_id].append
     ledger = consortium.ledgers["Org1MSP"]
-    told = f"task-1, round 1: the update of Org2MSP (Org2MSP) is refused, {WHY}"
+    told = f"task-1, round 1: the update of Org2MSP is refused, {WHY}"
     consortium.run(
         participants,
         until=lambda: ledger.status(TASK).round.number > 1 and all(told in lines for lines in said.values()),

@@ -156,7 +156,7 @@ def test_the_others_name_an_organisation_whose_file_is_missing_and_go_on_without
     consortium.run([consortium.participant(msp_id, on_wait=said.append) for msp_id in (FIRST, SECOND)])
     consortium.run([consortium.participant(THIRD)])
 
-    assert "task-1 waits for Org3MSP (Org3MSP) to publish the update" in said
+    assert "task-1 waits for Org3MSP to publish the update" in said
     assert consortium.ledgers[FIRST].round(TASK, 1).missed == (THIRD,)
     assert not consortium.stores[THIRD].has(sent.digest)
 

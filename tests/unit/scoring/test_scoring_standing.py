@@ -49,7 +49,8 @@ def test_trainer_without_gradients_is_scored_from_loss_differences(
     consortium.run(participants)
     ledger = consortium.ledgers["Org1MSP"]
     # A custom trainer is tried once before the first round, and the initial model's loss gives the scores their scale.
-    assert plain.measured == 2 + 2 * (1 + 3 * 4)
+    # Each round then takes two calls for each of three updates, and one to three further ones.
+    assert 2 + 2 * (2 * 3 + 1) <= plain.measured <= 2 + 2 * (2 * 3 + 3)
     for number in (1, 2):
         opened = ledger.attestation(TASK, number, "Org3MSP").opening
         assert set(opened.scores) == set(ORGANISATIONS)

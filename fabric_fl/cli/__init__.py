@@ -11,7 +11,7 @@ from fabric_fl.cli.support.lazy import LazyGroup
 
 _COMMANDS = {  # {heading in the help: {command: ("module:attribute", summary)}}; a module is imported on use
     "Get started": {
-        "new": ("fabric_fl.cli.new:new", "Start a project from a template."),
+        "new": ("fabric_fl.cli.apps.new:new", "Start a project from a template."),
         "example": ("fabric_fl.cli.example:example", "Run a complete example on public data."),
         "network": ("fabric_fl.cli.network:network", "Start, inspect and stop a network."),
         "todo": ("fabric_fl.cli.todo:todo", "Show the next steps, who takes them, and how."),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass
 from typing import Self
 
@@ -66,7 +67,8 @@ def is_close(first: ArrayRecord, second: ArrayRecord) -> bool:
 def packed(message: Message, model: ArrayRecord | None) -> bytes:
     """Return a message as bytes, with an empty record in place of `model`."""
     content = {key: ArrayRecord() if record is model else record for key, record in message.content.items()}
-    bare = Message(metadata=message.metadata, content=RecordDict(content))
+    bare = copy(message)
+    bare.content = RecordDict(content)
     return bytes(message_to_proto(bare).SerializeToString())
 
 

@@ -54,6 +54,7 @@ __all__ = [
 MODEL, STATE = "model.safetensors", "state.safetensors"
 _PUBLISHED = "masked.safetensors"
 _MASKING = "masking.json"
+_RELATIVE = "relative-scores.json"
 _HORIZON = "horizon.json"
 
 
@@ -286,6 +287,16 @@ class Journal:
         """Record scores and their nonce; they are on the disk when this returns."""
         fields = {name: value for name, value in asdict(entry).items() if value is not None}
         _write_json_object(self.folder(round_number) / f"scores-{attempt}.json", fields)
+
+    def has_relative_scores(self) -> bool:
+        """Return whether this validator's scores in the task are fractions of the first loss.
+
+        They are, unless it has scored the task without this mark: scores add up, so a task must keep their scale.
+        """
+        mark = self._folder / _RELATIVE
+        if not mark.exists() and not any(self._folder.glob("*/scores-*.json")):
+            _write_json_object(mark, {})
+        return mark.exists()
 
     def retention_progress(self) -> dict[str, Any] | None:
         """Return the stored progress of deleting old rounds' files; None if none is stored."""

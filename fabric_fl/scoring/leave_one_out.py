@@ -37,17 +37,18 @@ class Scores:
         return {"metrics": dict(self.metrics), "scores": dict(self.scores), **new}
 
 
-def score_scale(first: Mapping[str, float]) -> float:
+def score_scale(first: Mapping[str, float], *, is_relative: bool = True) -> float:
     """Return the factor by which a validator scales its scores, given the initial model's metrics on its records.
 
     Scores are changes of the loss, stored as whole millionths. A loss can have the unit of the target, so they are
     divided by the initial loss: payments are then the same for prices in euros and in thousands. The loss of a
     classifier, which reports `accuracy`, has no unit, and is scaled only as far as needed to lie within 0.01 to 10,000.
+    So is any loss without `is_relative`, in a task that an earlier release has begun to score.
     """
     size = abs(first["loss"])
     if not 1e-50 < size < 1e50:
         return 1.0
-    return (min(max(size, 0.01), 1e4) if "accuracy" in first else 1.0) / size
+    return (min(max(size, 0.01), 1e4) if "accuracy" in first or not is_relative else 1.0) / size
 
 
 def leave_one_out(included: Iterable[str], loss: Callable[[frozenset[str]], float]) -> dict[str, int]:

@@ -22,7 +22,7 @@ from plants import point_at
 from soaking import SOAKING
 
 from fabric_fl import network
-from fabric_fl.cli.new import templates
+from fabric_fl.cli.apps.new import templates
 from fabric_fl.devices import DeviceTrainer
 from fabric_fl.devices.enrolment import add_device
 from fabric_fl.learning import TrainingTask, describe_mlp

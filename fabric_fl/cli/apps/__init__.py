@@ -1,1 +1,1 @@
-"""Commands for a project folder, such as a Flower App."""
+"""Commands that write or run a project folder."""

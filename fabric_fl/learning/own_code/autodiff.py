@@ -63,7 +63,7 @@ class Autodiff(ABC):
         for layer in layers:
             by_scale, by_offset, by_mean, by_variance = (self._places[id(tensor)] for tensor in layer[:4])
             scale, variance = as_array(layer.scale), as_array(layer.variance).astype(np.float32) + layer.epsilon
-            slopes[by_mean] = -slopes[by_offset] * scale / np.sqrt(variance)
+            slopes[by_mean] = np.asarray(-slopes[by_offset] * scale / np.sqrt(variance), np.float32)
             slopes[by_variance] = -slopes[by_scale] * scale / (2 * variance)
         return value, slopes
 

@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.cli import main
-from fabric_fl.cli.new import templates
+from fabric_fl.cli.apps.new import templates
 
 
 def new(folder, *options):

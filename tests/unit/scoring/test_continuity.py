@@ -84,15 +84,15 @@ def rounds_on_digits(seed, records, *, replays=False):
             local -= 0.1 * x[batch].T @ (odds / odds.sum(1, keepdims=True) - y[batch]) / len(batch)
         return (local - weights).ravel()
 
-    continuity, weights, change, found = Continuity(), random.uniform(-0.28, 0.28, (65, 10)), None, []
+    continuity, weights, change, named = Continuity(), random.uniform(-0.28, 0.28, (65, 10)), None, []
     for j in range(10):
         updates = {name: update(rows) for name, rows in own.items()}
         if replays and change is not None:
             updates["East"] = change + 0.3 * change.std() * random.normal(size=change.shape)
         change = np.mean([*updates.values()], axis=0)
-        found += continuity.unrelated(str(j), str(j + 1), updates, change)
+        named += continuity.unrelated(str(j), str(j + 1), updates, change)
         weights = weights + change.reshape(weights.shape)
-    return Counter(found)
+    return Counter(named)
 
 
 @pytest.mark.parametrize("seed", range(5))

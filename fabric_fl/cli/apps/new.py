@@ -13,7 +13,7 @@ import click
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.errors import FabricFLError
 
-_PACKAGE = Path(__file__).parents[1]
+_PACKAGE = Path(__file__).parents[2]
 _SOURCES = (".py", ".md", ".toml")  # not bytecode, or what a run of the template has left there
 
 

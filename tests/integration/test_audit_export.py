@@ -23,6 +23,7 @@ from waiting import wait_for
 
 from fabric_fl.audit import archive, export, verify
 from fabric_fl.audit.chain import Chain
+from fabric_fl.audit.changes import CHANGED
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.audit.reexecute import describe_deviation
 from fabric_fl.blobs import BlobReader, BlobStore
@@ -273,7 +274,8 @@ def test_a_byte_of_a_block_is_found_though_the_manifest_was_written_anew(
         assert not verification.holds, (name, at)
         number = int(Path(str(name)).stem)
         # what a header commits to shows at the block after it, which names it
-        assert verification.findings[0].where.split(",")[0] in (f"block {number}", f"block {number + 1}"), (name, at)
+        first = next(finding for finding in verification.findings if finding.what != CHANGED)
+        assert first.where.split(",")[0] in (f"block {number}", f"block {number + 1}"), (name, at)
 
 
 def parsed(path: Path, number: int) -> common_pb2.Block:

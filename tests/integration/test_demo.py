@@ -28,6 +28,7 @@ def started(home: Path, output: Path, *options: str) -> Iterator[subprocess.Pope
     with subprocess.Popen(
         command,
         cwd=ROOT,
+        env={name: value for name, value in os.environ.items() if name != "TF_CPP_MIN_LOG_LEVEL"},  # JAX sets it.
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,

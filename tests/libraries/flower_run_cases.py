@@ -9,10 +9,12 @@ import sys
 import threading
 from pathlib import Path
 
+import flwr
 import numpy as np
 import pytest
 from flower_app import assert_same, run_with_flower, saved, write_app
 from flwr.serverapp.strategy import FedAvg, Strategy
+from packaging.version import Version
 
 import fabric_fl as fl
 from fabric_fl.flower import FlowerAppError
@@ -24,6 +26,11 @@ class Mine(FedAvg):
         grid.send_and_receive(self.configure_train(1, initial_arrays, train_config, grid))
         grid.send_and_receive(self.configure_evaluate(1, initial_arrays, ConfigRecord(), grid))
 """
+NO_SCALARS = [
+    ('np.array(0), "b": np.array(0.0)', 'np.zeros(1), "b": np.zeros(1)'),
+    ("True, ())", "True, (1,))"),
+    ('float(arrays["b"].numpy())', 'arrays["b"].numpy().item()'),
+]
 
 
 @pytest.fixture(autouse=True)
@@ -55,7 +62,9 @@ def flowers(app, nodes, **config):
     ids=["fedavg", "processes", "masked", "fedadam", "trimmed"],
 )
 def test_models_checkpoints_and_metrics_are_flowers(tmp_path, base, options, nodes, arguments):
-    app = write_app(tmp_path / "app", base, options)
+    # In older versions of Flower, these strategies fail on an array without dimensions.
+    takes_scalars = base == "FedAvg" or Version(flwr.__version__) >= Version("1.42")
+    app = write_app(tmp_path / "app", base, options, () if takes_scalars else NO_SCALARS)
 
     result = fl.flower.run(app, nodes=nodes, run_config={"data": {"noise": 0.3}}, **arguments)
 

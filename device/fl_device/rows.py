@@ -6,6 +6,7 @@ import math
 import re
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
+from collections.abc import Set as AbstractSet
 
 from fl_device.words import word_of
 
@@ -17,6 +18,7 @@ _LINE_END = re.compile(r"\r\n?|\n")
 _MAX_SHORT_SHARE = 0.1  # Short rows are suspicious if at most this share of the records are short.
 _MAX_LACKING = 5  # Rows that lack more columns than this are not compared with whole rows.
 _MAX_SAMPLE = 300  # This many rows of each length are compared.
+_MAX_FILTER_ANSWERS = 3  # as in never, formerly and now
 _MAX_DRIFT = 0.3  # The distance that one column may have between two exports.
 _BY_CHANCE = 1.95  # Kolmogorov and Smirnov's factor: one in 1,000 pairs of samples of one distribution exceeds it.
 
@@ -136,7 +138,7 @@ class ShiftedRows:
             if to_later > max(chance, _MAX_DRIFT):
                 return False
             if to_own > max(chance, 2 * to_later):
-                return True
+                return not _is_filter_question({*values}, {*own}, {*later})
         return False
 
     def _sorted_values(self, length: int, position: int) -> list[tuple[float, str]]:
@@ -150,6 +152,17 @@ def _filled_length(row: Sequence[object]) -> int:
 def _sort_key(word: str) -> tuple[float, str]:
     """Order numbers by their value, and then other texts alphabetically."""
     return (float(word.replace(",", ".")), "") if _DECIMAL.fullmatch(word) else (math.inf, word)
+
+
+def _is_filter_question(short: AbstractSet[object], whole: AbstractSet[object], later: AbstractSet[object]) -> bool:
+    """Return whether a column's few answers decide if a row ends early, as "smoker" does before "has tried to quit".
+
+    Args:
+        short: The column's distinct values in the rows that end early.
+        whole: Its distinct values in whole rows.
+        later: The distinct values of the later column that `short` resembles.
+    """
+    return len(short | whole) <= _MAX_FILTER_ANSWERS and 1 in (len(short), len(whole)) and len(later) > 1
 
 
 def _distance(one: Sequence[tuple[float, str]], other: Sequence[tuple[float, str]]) -> float:

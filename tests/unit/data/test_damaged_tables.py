@@ -149,6 +149,17 @@ def test_rows_whose_last_value_is_missing_for_a_reason_are_not_asked_about(tmp_p
     )
 
 
+@pytest.mark.parametrize(("answers", "no", "yes"), [((0, 1), 0, 1), ((0, 1, 2), 0, 1), (("no", "yes"), "no", "yes")])
+def test_a_last_question_that_only_some_are_asked_is_no_shifted_column(tmp_path, answers, no, yes):
+    rows = []
+    for at, row in enumerate(measured(200)):
+        smoker = answers[at % len(answers)]
+        rows.append([*row[:3], smoker, "" if smoker != answers[-1] else yes if at % 5 == 0 else no])
+    path = saved(tmp_path, as_lines([["sick", "visits", "drugs", "smoker", "quit"], *rows]))
+
+    assert read_table(path, SCHEMA).doubts == ()
+
+
 @pytest.mark.parametrize("missing", [(), ("sick", "visits", "drugs")])
 @pytest.mark.parametrize(
     ("second", "changed"),

@@ -376,6 +376,13 @@ class _RowReader:
         self._schema, self._options, self._layout, self._each_by_itself = schema, options, layout, each_by_itself
         self._header_row, self._places = layout.head[number], header.places
         self._finder = HeaderFinder(schema, options)
+        # Surveys write a ticked box as its column's name. Such words do not make a row a header.
+        self._answer_words = {
+            heading(word)
+            for column in schema.file_columns
+            if isinstance(column, YesNo | Category)
+            for word in words_of(column, options.word_codes(column.name, column.answers))
+        }
         self._may_have_formats = layout.text is None and not layout.explicit
         rows = layout.rows()
         for _ in range(number + 1):
@@ -511,7 +518,7 @@ class _RowReader:
         }
         kinds = {index: kind for index, row in words.items() if (kind := classify_row(row, self._above))}
         for index, row in words.items():
-            has_names = index not in kinds and sum(map(self._finder.is_name, {*row})) > 1
+            has_names = index not in kinds and sum(map(self._finder.is_name, {*row} - self._answer_words)) > 1
             if has_names and self._check_header(int(numbers[index]), rows.row(index)):
                 kinds[index] = HEADERS
         sparse = {index: words[index] for index in np.flatnonzero(is_sparse).tolist()}

@@ -174,6 +174,17 @@ def test_a_second_header_with_other_columns_is_rejected(tmp_path, missing, secon
     assert problem.text.startswith(f"row 12 is another header, in which the place or unit of {changed} differs")
 
 
+@pytest.mark.parametrize("is_in_schema", [True, False])
+def test_ticked_boxes_that_repeat_their_columns_names_are_no_header(tmp_path, is_in_schema):
+    boxes = ("fever", "cough")
+    kind = "kind: category, levels: [{}, none]" if is_in_schema else "kind: yes-no"
+    schema = schema_with(*(f"name: {box}, {kind.format(box)}" for box in boxes))
+    options = ReadingOptions(yes={} if is_in_schema else {box: [box] for box in boxes})
+    path = saved(tmp_path, ["id,sick,fever,cough", "P1,yes,fever,cough", "P2,no,,cough", "P3,no,fever,"])
+
+    assert read_table(path, schema, options).rows.tolist() == [2, 3, 4]
+
+
 def test_a_second_header_may_differ_in_columns_that_are_not_read_but_not_in_a_unit(tmp_path):
     schema = schema_with(number("load", "unit: kg, units: {lb: '0.45'}"), number("visits"))
     first = ["sick,visits,load (kg),note", "1,2,70,a"]

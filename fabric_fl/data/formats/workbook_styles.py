@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import IO
 from xml.parsers import expat
 
-from fabric_fl.data.parsing.currencies import split_currency
+from fabric_fl.data.parsing.currencies import is_currency, split_currency
 from fabric_fl.data.parsing.units import is_common_unit
 
 MAX_XML = 1 << 30  # bytes of a sheet when unpacked
@@ -121,7 +121,7 @@ def unit_of_format(code: str) -> str | None:
     if "%" in _LITERAL.sub("", first):
         return "%"
     if tag := _CURRENCY_TAG.search(first):
-        return tag[1].strip()
+        return _without_currency_point(tag[1].strip())
     signs = (char for char in _LITERAL.sub("", first) if unicodedata.category(char) == "Sc")
     return _shown_unit("".join((*(quoted + escaped for quoted, escaped in _LITERAL.findall(first)), *signs)))
 
@@ -132,8 +132,13 @@ def _shown_unit(text: str) -> str | None:
 
     The texts %, K and M do not count as units.
     """
-    unit = text.strip()
+    unit = _without_currency_point(text.strip())
     return unit if is_common_unit(unit) and unit.upper() not in ("%", "K", "M") else None
+
+
+def _without_currency_point(unit: str) -> str:
+    """Return "kr" for "kr.", as Danish formats write it, and any unit that is no currency as it is."""
+    return unit.removesuffix(".") if is_currency(unit.removesuffix(".")) else unit
 
 
 def _parse_xml(

@@ -224,6 +224,8 @@ def test_a_currency_in_a_number_format_is_converted_or_asked_about(tmp_path, wri
         (EUROS, "", {}),
         ("$0", "unit: dollars", {}),
         ("0 [$lei-418]", "unit: RON", {}),
+        ("0 [$kr.-406]", "unit: DKK", {}),
+        ('"SFr." 0', "unit: CHF", {}),
         (CROWNS, "unit: EUR", {"amount:unit": "same"}),
     ],
 )

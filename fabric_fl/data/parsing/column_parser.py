@@ -132,7 +132,7 @@ class ColumnParser:
         self.open = NOTHING  # The kind of ambiguity that affects this column: a key of `READINGS`.
         if isinstance(column, Number) and (place is None or VALUE in place.positions):
             self.numbers, self.open = NumberCells(column, words, self._unit, self._answers), DECIMAL
-            if UNITS not in self._qualifiers and UNIT not in self._answers:
+            if UNITS not in self._qualifiers:
                 self.formats = MixedFormats(column.name, self.numbers, self._unit)
         elif isinstance(column, Number) and place is not None:
             ends = (place.positions.get(role) for role in (SINCE, UNTIL))
@@ -252,7 +252,7 @@ class ColumnParser:
         numbers, is_confirmed = self.numbers, UNIT in self._answers
         yield numbers.percent_question()
         unknown = None if is_confirmed else self._unknown_unit(self.column, numbers, self.place)
-        if self.formats is not None:
+        if self.formats is not None and not is_confirmed:
             unknown = unknown or self.formats.question()
         yield unknown
         if values is None:

@@ -234,8 +234,10 @@ def test_one_currency_in_all_formats_is_asked_about_only_if_it_is_another(tmp_pa
     assert (column_of(path, schema, "amount"), open_questions(path, schema)) == (["70", "500"], questions)
 
 
-def test_a_format_that_contradicts_the_header_causes_a_warning(tmp_path):
-    (doubt,) = read_table(with_formats(tmp_path, "amount (SEK)", (70, EUROS), (500, EUROS)), MONEY).doubts
+@pytest.mark.parametrize("answers", [{}, {"amount:unit": "same"}])
+def test_a_format_that_contradicts_the_header_causes_a_warning(tmp_path, answers):
+    path = with_formats(tmp_path, "amount (SEK)", (70, EUROS), (500, EUROS))
+    (doubt,) = read_table(path, MONEY, ReadingOptions(answers=answers)).doubts
     assert "the cells' format shows €" in doubt
 
 

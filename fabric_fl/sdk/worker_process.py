@@ -108,6 +108,7 @@ def serve(pipe: Connection, parent: int, start_method: str | None) -> None:
     if is_posix():
         os.setsid()  # Ctrl-C reaches only the parent, which decides what ends.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    _schedule_as_batch()
     # The user's code may start processes as it would in the parent, as PyTorch's `DataLoader` does.
     multiprocessing.set_start_method(start_method, force=True)
     threading.Thread(target=_fill_inboxes, args=(pipe, parent), daemon=True).start()
@@ -164,6 +165,18 @@ class _Host:
 def _look_in(path: Sequence[str], directory: Path) -> None:
     sys.path[:] = dict.fromkeys([*path, *sys.path])
     os.chdir(directory)
+
+
+def _schedule_as_batch() -> None:
+    """On Linux, keep a thread that wakes up from interrupting the one that woke it. The priority stays the same.
+
+    Otherwise, if all cores are busy, the thread that tunes a `tf.data` pipeline wakes up before it is marked as
+    cancelled, and goes back to sleep. Each Keras `fit` then waits for it, for up to as long again as it has trained.
+    """
+    if sys.platform == "linux":
+        with suppress(OSError):  # A container may forbid it.
+            if os.sched_getscheduler(0) == os.SCHED_OTHER:
+                os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
 def _fill_inboxes(pipe: Connection, parent: int) -> None:

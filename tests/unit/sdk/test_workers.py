@@ -143,6 +143,13 @@ def test_the_copies_of_a_cached_function_share_one_cache(worker):
     assert run(worker, build) == run(worker, build)
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this scheduling policy")
+def test_a_workers_threads_are_scheduled_as_a_batch_job_and_the_parent_is_not(worker):
+    policy = run(worker, lambda: ThreadPoolExecutor().submit(os.sched_getscheduler, 0).result())
+
+    assert (policy, os.sched_getscheduler(0)) == (os.SCHED_BATCH, os.SCHED_OTHER)
+
+
 def test_code_in_a_worker_may_start_processes(worker):
     def start():
         with multiprocessing.Pool(1) as pool:

@@ -13,11 +13,12 @@ from fabric_fl._text import listed
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.project import Project
 from fabric_fl.learning.task_config import Scalar, config_of
+from fabric_fl.tasks.notices import APP_DIGEST
 from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
 
-_DIGEST, _LOSS, _WEIGHTED = "fabric-fl.app", "fabric-fl.loss", "fabric-fl.weighted"
+_LOSS, _WEIGHTED = "fabric-fl.loss", "fabric-fl.weighted"
 """The entries of a task's `config` that are not part of the run config."""
 
 
@@ -64,7 +65,7 @@ class RunConfig:
     def of_new_task(self, *, is_weighted: bool) -> dict[str, Scalar]:
         """Return the `config` of a new task."""
         loss = {} if self.loss is None else {_LOSS: self.loss}
-        return {**self.public, **loss, _DIGEST: self.digest, _WEIGHTED: is_weighted}
+        return {**self.public, **loss, APP_DIGEST: self.digest, _WEIGHTED: is_weighted}
 
     def fingerprint(self) -> str:
         """Return a short digest of the app's files and of these values."""
@@ -81,7 +82,7 @@ class RunConfig:
             FlowerAppError: No Flower App has created the task, or it has other values that are not accepted.
         """
         theirs = config_of(task.config)
-        digest, loss, is_weighted = (theirs.pop(name, None) for name in (_DIGEST, _LOSS, _WEIGHTED))
+        digest, loss, is_weighted = (theirs.pop(name, None) for name in (APP_DIGEST, _LOSS, _WEIGHTED))
         if digest is None:
             remedy = "Take part as its creator describes, or choose another ID."
             raise FlowerAppError(f"the task {task.id} was not created by a Flower App", remedy=remedy)

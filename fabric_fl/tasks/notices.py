@@ -17,6 +17,8 @@ from fabric_fl.tasks.training_checks import can_narrow
 from fl_chaincode.records import Task
 from fl_chaincode.specification import narrow_bits
 
+APP_DIGEST = "fabric-fl.app"
+"""The name under which the `config` of a Flower App's task has the digest of the app's files."""
 _LARGE_MODEL_BYTES = 50 * 10**6
 """From this model size on, the creator is told what a round needs. Its transfer takes 20 seconds at 20 Mbit/s."""
 _TRAINER_MEMORY = 3
@@ -70,6 +72,8 @@ def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Itera
     """
     if not spec.get("masking"):
         remedy = "choose “Hide the updates”" if in_form else 'add masking={"groups": 1}'
+        if APP_DIGEST in spec.get("config", ""):
+            remedy = "add `--masked`, or `masked=True` in Python"
         yield (
             f"{spec['id']} is not masked: its validators can read each organisation's update. "
             f"To hide the updates, {remedy}."

@@ -71,6 +71,7 @@ def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_hold
             codes = [each.wait() for each in (east, north, south)]
 
     assert codes == [0, 0, 0], [(tmp_path / name / "log").read_text()[-2000:] for name in NAMES]
+    assert ("To hide the updates, add `--masked`" in (tmp_path / "North" / "log").read_text()) is not bool(masked)
     expected = run_with_flower(apps["North"], 3)
     for name in NAMES:
         assert_same(ours := saved(tmp_path / name), expected, expected.keys() - {"train", "evaluate"})

@@ -168,10 +168,11 @@ def _look_in(path: Sequence[str], directory: Path) -> None:
 
 
 def _schedule_as_batch() -> None:
-    """On Linux, keep a thread that wakes up from interrupting the one that woke it. The priority stays the same.
+    """On Linux, switch to the scheduling policy `SCHED_BATCH`, which speeds up Keras's `fit`. The priority is kept.
 
-    Otherwise, if all cores are busy, the thread that tunes a `tf.data` pipeline wakes up before it is marked as
-    cancelled, and goes back to sleep. Each Keras `fit` then waits for it, for up to as long again as it has trained.
+    At its end, `fit` wakes a background thread of `tf.data` and waits for it to stop. If all cores are busy, that
+    thread can run before its stop flag is set. It then goes back to sleep, which can double the time of `fit`.
+    With `SCHED_BATCH`, a woken thread does not interrupt the running one, so the flag is usually set in time.
     """
     if sys.platform == "linux":
         with suppress(OSError):  # A container may forbid it.

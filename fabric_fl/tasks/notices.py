@@ -18,7 +18,7 @@ from fl_chaincode.records import Task
 from fl_chaincode.specification import narrow_bits
 
 APP_DIGEST = "fabric-fl.app"
-"""The name under which the `config` of a Flower App's task has the digest of the app's files."""
+"""The key in a task's `config` for the digest of a Flower App's files. Only an app's task has it."""
 _LARGE_MODEL_BYTES = 50 * 10**6
 """From this model size on, the creator is told what a round needs. Its transfer takes 20 seconds at 20 Mbit/s."""
 _TRAINER_MEMORY = 3
@@ -68,7 +68,8 @@ def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Itera
     """Yield a warning if a new task does not use secure aggregation, which means that validators can read each update.
 
     This takes the task's fields as a mapping, because the warning must appear before the task is on the ledger. With
-    `in_form`, the advice refers to the web form instead of the Python argument.
+    `in_form`, the advice refers to the web form instead of the Python argument. For a Flower App's task, it names
+    the option of `fabric-fl run`.
     """
     if not spec.get("masking"):
         remedy = "choose “Hide the updates”" if in_form else 'add masking={"groups": 1}'

@@ -16,8 +16,8 @@ Layout, below the organisation's private folder::
     <task>/<round, eight digits>/model.safetensors    what this organisation computed, until it is committed
     <task>/<round, eight digits>/state.safetensors    and the server step's state
 
-<task>/job.lock and job.json are the job's lock; see lock.py. With `keep: horizon`, <task>/horizon.json records which
-rounds' folders have been deleted; see retention.py.
+<task>/job.lock, job.guard and job.json are the job's lock; see lock.py. With `keep: horizon`, <task>/horizon.json
+records which rounds' folders have been deleted; see retention.py.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Two jobs with one private folder would repeat each other's steps, and both would eventually fail with an error that does
 not mention the other. The operating system releases the lock however the job ends.
+
+Taking the lock and recording its owner are two steps, and the only way to probe a lock is to take it for a moment. So
+both happen under a second, short lock: the guard.
 """
 
 from __future__ import annotations
@@ -9,12 +12,13 @@ from __future__ import annotations
 import datetime
 import json
 import logging
+import math
 import os
 import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import IO
@@ -27,10 +31,13 @@ from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
 
-_LOCK, _RECORD = "job.lock", "job.json"
+_LOCK, _GUARD, _RECORD = "job.lock", "job.guard", "job.json"
 _ENDING_S = 2.0
 """Seconds to wait for the previous job to release the lock, as when a service is restarted."""
 _LOOK_S = 0.2
+_GUARD_S = 10.0
+"""Seconds to wait for the guard. A process that was suspended while it held the guard must not block the others."""
+_GUARD_LOOK_S = 0.005
 
 _thread_state = threading.local()
 
@@ -86,13 +93,10 @@ def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = Non
         return
     make_folder(folder)
     with writing(folder / _LOCK):
+        (folder / _GUARD).touch()
         lock = (folder / _LOCK).open("w")
     with lock:
         _acquire_job_lock(lock, folder, task, waits)
-        now = datetime.datetime.now(datetime.UTC)
-        job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
-        with writing(folder / _RECORD):
-            write_atomically(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
         held.add(folder)
         try:
             with recording_exit_status(private, task):
@@ -103,7 +107,9 @@ def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = Non
 
 def running_job(private: Path, task: str) -> LockOwner | None:
     """Return the process that holds the task's job lock in this private folder; None if the lock is free."""
-    return _read_lock_owner(private / task) if is_job_running(private, task) else None
+    folder = private / task
+    with _guarded(folder):
+        return _read_lock_owner(folder) if _is_locked(folder) else None
 
 
 def is_job_running(private: Path, task: str) -> bool | None:
@@ -111,8 +117,13 @@ def is_job_running(private: Path, task: str) -> bool | None:
 
     It is unknown if there is no lock file, for example because the job runs on another machine.
     """
+    with _guarded(private / task):
+        return _is_locked(private / task)
+
+
+def _is_locked(folder: Path) -> bool | None:
     try:
-        file = (private / task / _LOCK).open("r+")
+        file = (folder / _LOCK).open("r+")
     except OSError:
         return None
     with file:
@@ -123,30 +134,55 @@ def is_job_running(private: Path, task: str) -> bool | None:
     return False
 
 
+@contextmanager
+def _guarded(folder: Path) -> Iterator[None]:
+    """Hold the guard during the `with` block, unless the folder has none or its file system has no locks."""
+    deadline = time.monotonic() + _GUARD_S
+    with ExitStack() as stack:
+        with suppress(OSError):
+            guard = stack.enter_context((folder / _GUARD).open("r+"))
+            while not _try_to_lock(guard) and time.monotonic() < deadline:
+                time.sleep(_GUARD_LOOK_S)
+        yield
+
+
+def _try_to_lock(file: IO[str]) -> bool:
+    try:
+        portability.lock(file, wait=False)
+    except (BlockingIOError, PermissionError):
+        return False
+    return True
+
+
 def _acquire_job_lock(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
-    """Lock the job's lock file. If another job holds it, raise JobRunningError, or call `waits` and wait for it.
+    """Lock the job's lock file. If another job holds it, raise JobRunningError, or call `waits` and wait for it."""
+    deadline = time.monotonic() + _ENDING_S
+    while (owner := _lock_or_read_owner(file, folder, task)) is not None:
+        if time.monotonic() >= deadline:
+            other = f"another job takes part in {task} for this organisation: {owner}"
+            if waits is None:
+                raise JobRunningError(other)
+            waits(other)
+            deadline = math.inf
+        time.sleep(_LOOK_S)
+
+
+def _lock_or_read_owner(file: IO[str], folder: Path, task: str) -> LockOwner | None:
+    """Take the lock and record this process as its owner, or else return the process that holds it.
 
     If the file system has no locks, log a warning and continue without one.
     """
-    deadline = time.monotonic() + _ENDING_S
-    while True:
+    with _guarded(folder):
         try:
-            portability.lock(file, wait=False)
-        except (BlockingIOError, PermissionError):
-            if time.monotonic() < deadline:
-                time.sleep(_LOOK_S)
-                continue
-        except OSError as error:  # the file system has no locks: run without one
+            if not _try_to_lock(file):
+                return _read_lock_owner(folder)
+        except OSError as error:
             logger.warning("cannot prevent a second job for %s from starting here: %s", task, error.strerror)
-            return
-        else:
-            return
-        other = f"another job takes part in {task} for this organisation: {_read_lock_owner(folder)}"
-        if waits is None:
-            raise JobRunningError(other)
-        waits(other)
-        portability.lock(file, wait=True)
-        return
+        now = datetime.datetime.now(datetime.UTC)
+        job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
+        with writing(folder / _RECORD):
+            write_atomically(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
+    return None
 
 
 def _read_lock_owner(folder: Path) -> LockOwner:

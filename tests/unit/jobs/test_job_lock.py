@@ -1,13 +1,16 @@
 """One running job for a task in a private folder."""
 
+import os
 import subprocess
 import sys
 import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from fabric_fl.jobs import lock
-from fabric_fl.jobs.lock import JobRunningError, job_lock, running_job
+from fabric_fl.jobs.lock import JobRunningError, is_job_running, job_lock, running_job
 
 HOLDS = (
     "import sys; from pathlib import Path; from fabric_fl.jobs.lock import job_lock\n"
@@ -63,3 +66,41 @@ def test_job_lock_is_reentrant(tmp_path):
         with job_lock(tmp_path, "heart"):
             pass
         assert running_job(tmp_path, "heart") is not None
+
+
+def test_job_that_is_still_recording_itself_is_not_mistaken_for_the_previous_one(other, tmp_path, monkeypatch):
+    other.kill()
+    other.wait()
+    write, seen = lock.write_atomically, []
+
+    def slow_write(*arguments, **options):
+        seen.append(pool.submit(running_job, tmp_path, "heart"))
+        time.sleep(0.2)
+        write(*arguments, **options)
+
+    monkeypatch.setattr(lock, "write_atomically", slow_write)
+    with ThreadPoolExecutor(1) as pool, job_lock(tmp_path, "heart"):
+        assert seen[0].result().process == os.getpid()
+
+
+def test_probes_do_not_mistake_each_other_for_a_job(tmp_path):
+    with job_lock(tmp_path, "heart"):
+        pass
+
+    with ThreadPoolExecutor(4) as pool:
+        assert set(pool.map(lambda _: is_job_running(tmp_path, "heart"), range(2000))) == {False}
+
+
+def test_job_of_a_version_without_the_guard_is_seen(other, tmp_path):
+    (tmp_path / "heart" / "job.guard").unlink()
+
+    assert running_job(tmp_path, "heart").process == other.pid
+
+
+def test_suspended_holder_of_the_guard_does_not_block_a_job(tmp_path, monkeypatch):
+    monkeypatch.setattr(lock, "_GUARD_S", 0.1)
+    (tmp_path / "heart").mkdir()
+    with (tmp_path / "heart" / "job.guard").open("w") as guard:
+        lock.portability.lock(guard, wait=False)
+        with job_lock(tmp_path, "heart"):
+            assert running_job(tmp_path, "heart").process == os.getpid()

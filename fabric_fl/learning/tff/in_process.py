@@ -15,6 +15,7 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.malloc_tuning import KeptMemory
+from fabric_fl.learning.tff.channel_padding import with_padded_channels
 from fabric_fl.learning.tff.client_update import (
     Batches,
     ClientUpdate,
@@ -73,7 +74,7 @@ class InProcess:
         self._memory = KeptMemory()
         self._model = keras_model
         self._weights = keras_model.weights
-        self._update = ClientUpdate(keras_model, task)
+        self._update = ClientUpdate(keras_model, task, predict=with_padded_channels(keras_model))
         self._options = {name: tf.constant(value) for name, value in hyper_parameters(task).items()}
         self._interface = interface
         self._weighted = weighted

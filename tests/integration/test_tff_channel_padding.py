@@ -1,0 +1,90 @@
+"""Padded channels change a convolutional model's speed, but not what it computes."""
+
+import numpy as np
+import pytest
+from tff_tasks import task_of
+
+from fabric_fl.learning import TFFTrainer, describe_keras_model
+from fabric_fl.learning.tff.channel_padding import with_padded_channels
+from fabric_fl.learning.tff.runtime import tensorflow, trace_function
+
+tf = tensorflow()
+layers = tf.keras.layers
+Conv = layers.Conv2D
+IMAGES = np.random.default_rng(0).normal(size=(9, 14, 14, 3)).astype("f4")
+LABELS = np.arange(9) % 3
+LOSS = "sparse_categorical_crossentropy"
+
+
+def network(*hidden):
+    tf.keras.utils.set_random_seed(0)
+    model = tf.keras.Sequential(
+        [layers.InputLayer(IMAGES.shape[1:]), *hidden, layers.Flatten(), layers.Dense(3, "softmax")]
+    )
+    generator = np.random.default_rng(1)
+    model.set_weights([generator.normal(0, 0.1, array.shape) for array in model.get_weights()])  # Biases start at 0.
+    return model
+
+
+def outputs_and_gradients(model, call):
+    with tf.GradientTape() as tape:
+        outputs = call(tf.constant(IMAGES), training=True)
+        loss = tf.reduce_mean(tf.keras.losses.get(LOSS)(LABELS, outputs)) + sum(model.losses)
+    return [outputs, *tape.gradient(loss, model.trainable_weights)]
+
+
+def widths(model):
+    graph = trace_function(lambda: with_padded_channels(model)(tf.constant(IMAGES), training=False)).graph
+    return [each.outputs[0].shape[-1] for each in graph.get_operations() if each.type == "Conv2D"]
+
+
+@pytest.mark.parametrize(
+    ("hidden", "expected"),
+    [
+        (lambda: [Conv(6, 3, activation="relu"), layers.MaxPool2D(), Conv(6, 3)], [8, 6]),
+        (lambda: [Conv(5, 3, activation="sigmoid"), layers.AvgPool2D(), Conv(4, 3, activation="softmax")], [8, 4]),
+        (lambda: [Conv(7, 3, 2, "same", use_bias=False), Conv(14, 1), Conv(3, 2, dilation_rate=2)], [8, 16, 3]),
+        (lambda: [Conv(6, 3, activation="tanh", kernel_regularizer="l2"), Conv(2, 3, trainable=False)], [8, 2]),
+        (lambda: [Conv(6, 3), Conv(6, 3), layers.LayerNormalization(), Conv(6, 3), Conv(2, 1)], [8, 6, 8, 2]),
+    ],
+    ids=["lenet", "sigmoid", "chain", "regularised", "twice"],
+)
+def test_outputs_and_gradients_are_those_of_keras(hidden, expected):
+    model = network(*hidden())
+
+    padded = trace_function(lambda: outputs_and_gradients(model, with_padded_channels(model)))()
+
+    assert widths(model) == expected
+    for ours, theirs in zip(padded, outputs_and_gradients(model, model), strict=True):
+        np.testing.assert_allclose(ours, theirs, rtol=1e-4, atol=1e-6)
+
+
+@pytest.mark.parametrize(
+    "hidden",
+    [
+        lambda: [Conv(8, 3), Conv(4, 3), Conv(6, 3)],
+        lambda: [Conv(6, 3, activation="softmax"), Conv(2, 3)],
+        lambda: [Conv(6, 3), layers.Dropout(0.5), Conv(2, 3)],
+        lambda: [Conv(6, 3), Conv(4, 3, groups=2)],
+        lambda: [Conv(6, 3), layers.Conv2DTranspose(2, 3)],
+        lambda: [Conv(6, 3, activity_regularizer="l2"), Conv(2, 3)],
+        lambda: [Conv(6, 3, dtype="mixed_float16"), Conv(2, 3)],
+        lambda: [Conv(6, 3), layers.MaxPool2D(data_format="channels_first"), Conv(2, 1)],
+    ],
+    ids=["no gain", "softmax", "dropout", "groups", "transposed", "activity", "16 bits", "channels first"],
+)
+def test_other_models_are_called_as_they_are(hidden):
+    model = network(*hidden())
+
+    assert with_padded_channels(model) is model
+
+
+def test_an_update_equals_a_step_of_keras():
+    model = network(Conv(6, 3, activation="relu"), layers.MaxPool2D(), Conv(16, 3, activation="relu"))
+    described = describe_keras_model(model, LOSS)
+    task = task_of(described, learning_rate="0.5", epochs=1, batch_size=len(IMAGES))
+
+    result = TFFTrainer((IMAGES, LABELS), path="in-process").train(task, described.initial, 0)
+
+    for change, gradient in zip(result.delta.arrays(), outputs_and_gradients(model, model)[1:], strict=True):
+        np.testing.assert_allclose(change, 0.5 * gradient, rtol=1e-4, atol=1e-6)

@@ -25,21 +25,52 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from pkgutil import resolve_name
 from queue import SimpleQueue
-from typing import Any, TextIO
+from typing import Any, NamedTuple, TextIO
 
 import cloudpickle
+import numpy as np
 from tblib import pickling_support
 
 from fabric_fl.aggregation.errors import WorkerError
 from hlf.osutil.portability import is_posix
 
+CHUNK_BYTES = 2**20
 _WATCH_S = 0.5
 _PLAIN = (str, int, float, type(None))
 _outbox: SimpleQueue[tuple[Any, ...]] = SimpleQueue()  # Unlike a pipe, it can be used while garbage is collected.
-_inboxes: dict[int | None, SimpleQueue[bytes]] = {None: SimpleQueue()}
+_inboxes: dict[int | None, SimpleQueue[Pickled]] = {None: SimpleQueue()}
 """The queue of the parent's requests, under None, and one for each awaited outcome of a callback, by its ticket."""
 _tickets = count()
 _cached_functions: dict[int, Callable[..., Any]] = {}
+
+
+class Pickled(NamedTuple):
+    """A pickle, and the memory of the large arrays that it refers to (out-of-band buffers)."""
+
+    data: bytes
+    buffers: Sequence[Any] = ()
+
+    def load(self) -> Any:
+        """Return the object. Its large arrays use the buffers' memory."""
+        return pickle.loads(self.data, buffers=self.buffers)  # noqa: S301 - It comes from the parent.
+
+
+def send(pipe: Connection, ticket: int | None, message: Pickled) -> None:
+    """Send a message to a worker. Its buffers go in chunks, so that neither process needs a second copy of them."""
+    views = [buffer.raw() for buffer in message.buffers]
+    pipe.send((ticket, message.data, [len(view) for view in views]))
+    for view in views:
+        for start in range(0, len(view), CHUNK_BYTES):
+            pipe.send_bytes(view[start : start + CHUNK_BYTES])
+
+
+def _receive(pipe: Connection) -> tuple[int | None, Pickled]:
+    ticket, data, sizes = pipe.recv()
+    buffers = [np.empty(size, np.uint8).data for size in sizes]
+    for buffer in buffers:
+        for start in range(0, len(buffer), CHUNK_BYTES):
+            pipe.recv_bytes_into(buffer, start)
+    return ticket, Pickled(data, buffers)
 
 
 def outcome_of(function: Callable[[], Any]) -> bytes:
@@ -87,7 +118,7 @@ class ParentFunction:
         _inboxes[ticket] = SimpleQueue()
         _outbox.put(("callback", ticket, self.key, outcome_of(lambda: arguments)))
         try:
-            return value_of(_inboxes[ticket].get())
+            return value_of(_inboxes[ticket].get().data)
         finally:
             del _inboxes[ticket]
 
@@ -126,8 +157,8 @@ class _Host:
         self._objects: dict[int, Any] = {}
         self._levels: Mapping[str, int] = {"": logging.root.level}
 
-    def answer(self, request: bytes) -> bytes:
-        return outcome_of(lambda: self._run(*pickle.loads(request)))  # noqa: S301 - It comes from the parent.
+    def answer(self, request: Pickled) -> bytes:
+        return outcome_of(lambda: self._run(*request.load()))
 
     def preload(self, path: Sequence[str], directory: Path, modules: Sequence[str]) -> None:
         _look_in(path, directory)
@@ -138,9 +169,9 @@ class _Host:
                     target()
         gc.freeze()  # Otherwise, each full collection walks through the libraries' objects.
 
-    def place(self, path: Sequence[str], directory: Path, key: int, pickled: bytes) -> None:
+    def place(self, path: Sequence[str], directory: Path, key: int, pickled: Pickled) -> None:
         _look_in(path, directory)
-        self._objects[key] = pickle.loads(pickled)  # noqa: S301 - It comes from the parent.
+        self._objects[key] = pickled.load()
 
     def call(self, key: int, method: str, arguments: Sequence[Any], keywords: Mapping[str, Any]) -> Any:
         if key not in self._objects:
@@ -185,11 +216,11 @@ def _fill_inboxes(pipe: Connection, parent: int) -> None:
     with suppress(EOFError, OSError):
         while os.getppid() == parent:  # A fork of the parent would keep the pipe open.
             if pipe.poll(_WATCH_S):
-                _deliver(*pipe.recv())
+                _deliver(*_receive(pipe))
     kill_group(os.getpid())
 
 
-def _deliver(ticket: int | None, message: bytes) -> None:
+def _deliver(ticket: int | None, message: Pickled) -> None:
     with suppress(KeyError):  # An interrupted call no longer waits for its callback.
         _inboxes[ticket].put(message)
 

@@ -21,7 +21,7 @@ from collections.abc import Callable, MutableMapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from io import BytesIO
 from itertools import count
 from mmap import mmap
@@ -38,9 +38,13 @@ from loky.backend.process import LokyProcess
 from fabric_fl.aggregation.errors import WorkerError
 from fabric_fl.sdk import worker_process
 from fabric_fl.sdk.callback import Callback
-from fabric_fl.sdk.worker_process import outcome_of, value_of
+from fabric_fl.sdk.worker_process import CHUNK_BYTES, Pickled, outcome_of, send, value_of
 
 _THREAD_LIMITS = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "TF_NUM_INTRAOP_THREADS")
+_TENSORFLOW_SETTINGS = {
+    "TF_NUM_INTEROP_THREADS": "1",
+    "TF_MKL_OPTIMIZE_PRIMITIVE_MEMUSE": "0",  # Otherwise oneDNN compiles a convolution's gradient anew in each step.
+}
 _POLL_S = 0.25
 _CachedFunction: Any = type(cache(print))
 _keys = count()
@@ -56,8 +60,8 @@ class Worker:
     """
 
     def __init__(self, threads: int = 1) -> None:
-        limits = dict.fromkeys(_THREAD_LIMITS, str(threads)) | {"TF_NUM_INTEROP_THREADS": "1"}
-        self._environment = limits | dict(os.environ)
+        limits = dict.fromkeys(_THREAD_LIMITS, str(threads))
+        self._environment = limits | _TENSORFLOW_SETTINGS | dict(os.environ)
         self._callbacks: WeakValueDictionary[int, Callback] = WeakValueDictionary()
         # Only this thread uses the pipe, so that Ctrl-C never leaves half a message in it.
         self._courier = ThreadPoolExecutor(1, "worker")
@@ -98,9 +102,10 @@ class Worker:
         self._courier.shutdown()
         self._pipe.close()
 
-    def _pickled(self, item: object, kind: type[_Pickler]) -> bytes:
-        kind(file := BytesIO(), self._callbacks).dump(item)
-        return file.getvalue()
+    def _pickled(self, item: object, kind: type[_Pickler]) -> Pickled:
+        pickler = kind(file := BytesIO(), self._callbacks)
+        pickler.dump(item)
+        return Pickled(file.getvalue(), pickler.buffers)
 
     def _submit(self, action: str, *arguments: Any, may_restart: bool = False) -> Future[bytes]:
         """Queue a call of a method of the worker's `_Host`. The worker adopts the levels of this process's loggers."""
@@ -138,7 +143,7 @@ class Worker:
             raise
         return value_of(call.result())
 
-    def _exchange(self, request: bytes, *, may_restart: bool = False) -> bytes:
+    def _exchange(self, request: Pickled, *, may_restart: bool = False) -> bytes:
         """Send a request, handle what the worker reports meanwhile, and return the pickled outcome."""
         with self._lock:
             if may_restart and not (self._is_closed or (self._is_running and self._process.is_alive())):
@@ -146,7 +151,7 @@ class Worker:
                 self._pipe.close()
                 self._start()
         with suppress(OSError):  # If the process has died, `_receive` reports that.
-            self._pipe.send((None, request))
+            send(self._pipe, None, request)
         failures = []
         while (message := self._receive())[0] != "outcome":
             try:
@@ -180,7 +185,7 @@ class Worker:
         ticket, key, arguments = details
         outcome = outcome_of(lambda: self._callbacks[key](*value_of(arguments)))
         if ticket is not None:
-            self._pipe.send((ticket, outcome))
+            send(self._pipe, ticket, Pickled(outcome))
 
 
 @dataclass(frozen=True)
@@ -205,10 +210,15 @@ class Remote:
 
 
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    """Pickles for a worker, and notes in `callbacks` each `Callback` that it meets."""
+    """Pickles for a worker, and notes in `callbacks` each `Callback` that it meets.
+
+    Attributes:
+        buffers: The memory of the large arrays, which is not copied into the file.
+    """
 
     def __init__(self, file: IO[bytes], callbacks: MutableMapping[int, Callback]) -> None:
-        super().__init__(file)
+        self.buffers: list[pickle.PickleBuffer] = []
+        super().__init__(file, buffer_callback=partial(_is_in_band, self.buffers))
         self._callbacks = callbacks
 
     def reducer_override(self, item: Any) -> Any:
@@ -232,6 +242,14 @@ class _ObjectPickler(_Pickler):
         if isinstance(base, mmap):
             raise pickle.PicklingError("an array is mapped from a file, which may be larger than the memory")
         return super().reducer_override(item)
+
+
+def _is_in_band(large: list[pickle.PickleBuffer], buffer: pickle.PickleBuffer) -> bool:
+    """Return whether a buffer is small enough to be copied into the pickle. If not, add it to `large`."""
+    if buffer.raw().nbytes < CHUNK_BYTES:
+        return True
+    large.append(buffer)
+    return False
 
 
 def _has_message(pipe: Connection, process: LokyProcess) -> bool:

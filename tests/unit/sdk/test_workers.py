@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import traceback
+import tracemalloc
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -51,6 +52,38 @@ def test_an_object_keeps_its_state_in_the_worker_until_it_is_released(worker):
     remote.release()
     with pytest.raises(WorkerError):
         remote.call("copy")
+
+
+def test_large_arrays_arrive_whole_and_as_copies(worker):
+    numbers = np.random.default_rng(0).random((701, 501))
+    frozen = numbers[:400].copy()
+    frozen.flags.writeable = False
+    arrays = [numbers, np.asfortranarray(numbers), numbers[::2, ::-1], frozen, np.arange(2**17), np.arange(3), numbers]
+
+    def inspect(given):
+        arrays[0] += 1
+        return arrays, given, arrays[0] is arrays[-1]
+
+    placed, given, is_shared = run(worker, inspect, arrays[1:])
+
+    np.testing.assert_equal(placed, [numbers + 1, *arrays[1:-1], numbers + 1])
+    np.testing.assert_equal(given, arrays[1:])
+    assert is_shared
+
+
+def test_neither_process_needs_a_second_copy_of_a_large_array(worker):
+    array = np.ones(2**23)
+    run(worker, tracemalloc.start)
+    tracemalloc.start()
+    try:
+        remote = worker.place(array)
+        here, there = tracemalloc.get_traced_memory()[1], run(worker, tracemalloc.get_traced_memory)[1]
+    finally:
+        tracemalloc.stop()
+        run(worker, tracemalloc.stop)
+
+    assert remote.call("sum") == len(array)
+    assert (here < 0.2 * array.nbytes, there < 1.2 * array.nbytes) == (True, True)
 
 
 def test_two_workers_run_at_the_same_time_and_call_back(worker):

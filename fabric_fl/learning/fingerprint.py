@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass
+from functools import cache
 
 import numpy as np
 
@@ -57,6 +58,10 @@ def fixed_numbers(shape: tuple[int, ...], place: int) -> Array:
 
     `place` acts as the seed, so that different tensors can get different values.
     """
+    return np.resize(np.roll(_period(), -101 * place), shape)  # Each `place` has another offset; 101 is arbitrary.
+
+
+@cache
+def _period() -> Array:
     drawn = hashlib.shake_256(b"fl/probe/v1").digest(2 * _PERIOD)
-    numbers = (np.frombuffer(drawn, "<u2") / 32768 - 1).astype(np.float32)
-    return np.resize(np.roll(numbers, -101 * place), shape)  # Each `place` starts at another offset; 101 is arbitrary.
+    return (np.frombuffer(drawn, "<u2") / 32768 - 1).astype(np.float32)

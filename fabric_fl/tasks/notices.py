@@ -6,6 +6,7 @@ Add a notice that follows from the task itself to `task_notices`. One that needs
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -73,7 +74,7 @@ def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Itera
     """
     if not spec.get("masking"):
         remedy = "choose “Hide the updates”" if in_form else 'add masking={"groups": 1}'
-        if APP_DIGEST in spec.get("config", ""):
+        if APP_DIGEST in json.loads(spec.get("config", "{}")):
             remedy = "add `--masked`, or `masked=True` in Python"
         yield (
             f"{spec['id']} is not masked: its validators can read each organisation's update. "

@@ -447,3 +447,15 @@ def test_an_adapted_normalization_is_described_as_constants():
 
     assert len(described.initial.tensors) == 2
     np.testing.assert_allclose(build_keras_model(described.architecture, described.initial)(x), model(x), atol=1e-6)
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_a_sequential_model_that_repeats_a_layer_is_rejected(is_nested) -> None:
+    keras = libraries().tf.keras
+    squash = keras.layers.Activation("tanh", name="squash")
+    hidden = [keras.layers.Dense(4), squash, keras.layers.Dense(4), squash]
+    if is_nested:
+        hidden = [keras.Sequential([keras.Input((FEATURES,)), *hidden])]
+
+    with pytest.raises(ModelError, match="uses the layer squash more than once"):
+        describe_keras_model(keras_model(*hidden), "binary_crossentropy")

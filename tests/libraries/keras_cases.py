@@ -218,3 +218,11 @@ def test_step_check_compares_and_accepts_supported_settings(caplog):
         keras_steps.drafted(model, **fields)
 
     assert "not compared" not in caplog.text
+
+
+def test_a_sequential_model_that_repeats_a_layer_is_rejected():
+    squash, dense = keras.layers.Activation("tanh", name="squash"), keras.layers.Dense
+    model = keras.Sequential([keras.Input((3,)), dense(4), squash, dense(1), squash])
+
+    with pytest.raises(ModelError, match="uses the layer squash more than once"):
+        describe_keras_model(model, "mean_squared_error")

@@ -74,6 +74,7 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         ) from error
     check_architecture(architecture, own=True)
     _require_built(model)
+    _require_no_repeated_layer(model)
     architecture, constants = _with_constant_normalisations(architecture, model)
     named = []
     for variable in (variable for variable in model.weights if id(variable) not in constants):
@@ -107,6 +108,20 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         architecture = with_fingerprint(architecture, built)
         warn_of_logits(loss, reference_outputs(architecture))
     return ModelDescription(KIND, architecture, loss, initial)
+
+
+def _require_no_repeated_layer(model: Any) -> None:
+    """Raise ModelError if a Sequential model uses a layer twice, because Keras writes it only once into the JSON."""
+    for part in (part for part in model._flatten_layers() if type(part).__name__ == "Sequential"):
+        graph = getattr(part, "_functional", part)  # Keras 3 keeps the graph in a separate object.
+        nodes = (node for level in getattr(graph, "_nodes_by_depth", {}).values() for node in level)
+        uses = Counter((getattr(node, "operation", None) or node.layer).name for node in nodes)
+        if repeated := [name for name, count in uses.items() if count > 1]:
+            raise ModelError(
+                f"the Sequential model uses the layer {repeated[0]} more than once, and Keras saves only its first use",
+                code="FL-MODEL-OPTION",
+                remedy="Create a new layer for each use. To share a layer's weights, build a functional model.",
+            )
 
 
 def _with_constant_normalisations(architecture: str, model: Any) -> tuple[str, set[int]]:

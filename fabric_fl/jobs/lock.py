@@ -4,7 +4,7 @@ Two jobs with one private folder would repeat each other's steps, and both would
 not mention the other. The operating system releases the lock however the job ends.
 
 Taking the lock and recording its owner are two steps, and the only way to probe a lock is to take it for a moment. So
-both happen under a second, short lock: the guard.
+jobs and probes first take a second, short lock: the guard.
 """
 
 from __future__ import annotations
@@ -131,16 +131,18 @@ def _is_locked(folder: Path) -> bool | None:
             portability.lock(file, wait=False)
         except OSError:
             return True
+        portability.unlock(file)
     return False
 
 
 @contextmanager
 def _guarded(folder: Path) -> Iterator[None]:
-    """Hold the guard during the `with` block, unless the folder has none or its file system has no locks."""
+    """Hold the guard during the `with` block, if it can be locked within `_GUARD_S`."""
     deadline = time.monotonic() + _GUARD_S
     with ExitStack() as stack:
-        with suppress(OSError):
+        with suppress(OSError):  # The folder has no guard, or its file system has no locks.
             guard = stack.enter_context((folder / _GUARD).open("r+"))
+            stack.callback(portability.unlock, guard)
             while not _try_to_lock(guard) and time.monotonic() < deadline:
                 time.sleep(_GUARD_LOOK_S)
         yield

@@ -86,6 +86,13 @@ def lock(file: IO[Any], *, wait: bool) -> None:
         fcntl.flock(file, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
+def unlock(file: IO[Any]) -> None:
+    """Release a file's lock, if it has one. Closing the file is not enough while a forked process shares it."""
+    if fcntl is not None:  # Windows has no forks.
+        with suppress(OSError):
+            fcntl.flock(file, fcntl.LOCK_UN)
+
+
 def raise_open_file_limit() -> None:
     """Raise this process's limit on open files to the hard limit."""
     if resource is not None:

@@ -104,3 +104,21 @@ def test_suspended_holder_of_the_guard_does_not_block_a_job(tmp_path, monkeypatc
         lock.portability.lock(guard, wait=False)
         with job_lock(tmp_path, "heart"):
             assert running_job(tmp_path, "heart").process == os.getpid()
+
+
+def test_child_process_that_shares_a_probes_files_keeps_no_lock(tmp_path, monkeypatch):
+    with job_lock(tmp_path, "heart"):
+        pass
+    take, shared = lock.portability.lock, []
+
+    def take_and_share(file, **options):
+        take(file, **options)
+        shared.append(os.dup(file.fileno()))  # as a fork in another thread would
+
+    with monkeypatch.context() as patch:
+        patch.setattr(lock.portability, "lock", take_and_share)
+        assert is_job_running(tmp_path, "heart") is False
+
+    for name, descriptor in zip(("job.guard", "job.lock"), shared, strict=True):
+        with os.fdopen(descriptor), (tmp_path / "heart" / name).open("r+") as file:
+            take(file, wait=False)

@@ -213,11 +213,12 @@ def _schedule_as_batch() -> None:
 
 def _fill_inboxes(pipe: Connection, parent: int) -> None:
     """Receive the parent's messages. When the parent has ended, end this process, even in the middle of a call."""
-    with suppress(EOFError, OSError):
+    try:
         while os.getppid() == parent:  # A fork of the parent would keep the pipe open.
             if pipe.poll(_WATCH_S):
                 _deliver(*_receive(pipe))
-    kill_group(os.getpid())
+    finally:  # The pipe is closed, or a message does not fit into the memory.
+        kill_group(os.getpid())
 
 
 def _deliver(ticket: int | None, message: Pickled) -> None:

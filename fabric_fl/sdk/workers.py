@@ -3,7 +3,8 @@
 A call behaves like a local one: its errors, warnings, log records and printed text arrive in this process. loky starts
 the workers, so the user's program is not imported again, and cloudpickle sends functions from scripts and notebooks.
 A pool would not do, because its calls may go to any process, and it replaces processes that grow. Pickles pass only
-through private pipes between a process and its own children.
+through private pipes between a process and its own children. Large arrays are read while they are sent, so no other
+thread may change them during a call.
 """
 
 from __future__ import annotations
@@ -218,7 +219,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
     def __init__(self, file: IO[bytes], callbacks: MutableMapping[int, Callback]) -> None:
         self.buffers: list[pickle.PickleBuffer] = []
-        super().__init__(file, buffer_callback=partial(_is_in_band, self.buffers))
+        super().__init__(file, buffer_callback=partial(_set_aside_if_large, self.buffers))
         self._callbacks = callbacks
 
     def reducer_override(self, item: Any) -> Any:
@@ -244,8 +245,8 @@ class _ObjectPickler(_Pickler):
         return super().reducer_override(item)
 
 
-def _is_in_band(large: list[pickle.PickleBuffer], buffer: pickle.PickleBuffer) -> bool:
-    """Return whether a buffer is small enough to be copied into the pickle. If not, add it to `large`."""
+def _set_aside_if_large(large: list[pickle.PickleBuffer], buffer: pickle.PickleBuffer) -> bool:
+    """Add a large buffer to `large`. Return True for a small one, which is then copied into the pickle."""
     if buffer.raw().nbytes < CHUNK_BYTES:
         return True
     large.append(buffer)

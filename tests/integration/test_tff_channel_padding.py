@@ -33,9 +33,17 @@ def outputs_and_gradients(model, call):
     return [outputs, *tape.gradient(loss, model.trainable_weights)]
 
 
-def widths(model):
-    graph = trace_function(lambda: with_padded_channels(model)(tf.constant(IMAGES), training=False)).graph
-    return [each.outputs[0].shape[-1] for each in graph.get_operations() if each.type == "Conv2D"]
+@pytest.fixture
+def widths(monkeypatch):
+    """The number of output channels of each convolution that is traced or run."""
+    seen, convolve = [], Conv.convolution_op
+
+    def noting(layer, inputs, kernel):
+        seen.append(kernel.shape[-1])
+        return convolve(layer, inputs, kernel)
+
+    monkeypatch.setattr(Conv, "convolution_op", noting)
+    return seen
 
 
 @pytest.mark.parametrize(
@@ -49,12 +57,13 @@ def widths(model):
     ],
     ids=["lenet", "sigmoid", "chain", "regularised", "twice"],
 )
-def test_outputs_and_gradients_are_those_of_keras(hidden, expected):
+def test_outputs_and_gradients_are_those_of_keras(hidden, expected, widths):
     model = network(*hidden())
+    widths.clear()
 
     padded = trace_function(lambda: outputs_and_gradients(model, with_padded_channels(model)))()
 
-    assert widths(model) == expected
+    assert widths == expected
     for ours, theirs in zip(padded, outputs_and_gradients(model, model), strict=True):
         np.testing.assert_allclose(ours, theirs, rtol=1e-4, atol=1e-6)
 
@@ -64,6 +73,7 @@ def test_outputs_and_gradients_are_those_of_keras(hidden, expected):
     [
         lambda: [Conv(8, 3), Conv(4, 3), Conv(6, 3)],
         lambda: [Conv(6, 3, activation="softmax"), Conv(2, 3)],
+        lambda: [Conv(6, 3, activation=layers.PReLU()), Conv(2, 3)],
         lambda: [Conv(6, 3), layers.Dropout(0.5), Conv(2, 3)],
         lambda: [Conv(6, 3), Conv(4, 3, groups=2)],
         lambda: [Conv(6, 3), layers.Conv2DTranspose(2, 3)],
@@ -71,7 +81,7 @@ def test_outputs_and_gradients_are_those_of_keras(hidden, expected):
         lambda: [Conv(6, 3, dtype="mixed_float16"), Conv(2, 3)],
         lambda: [Conv(6, 3), layers.MaxPool2D(data_format="channels_first"), Conv(2, 1)],
     ],
-    ids=["no gain", "softmax", "dropout", "groups", "transposed", "activity", "16 bits", "channels first"],
+    ids=["no gain", "softmax", "layer", "dropout", "groups", "transposed", "activity", "16 bits", "channels first"],
 )
 def test_other_models_are_called_as_they_are(hidden):
     model = network(*hidden())
@@ -79,12 +89,13 @@ def test_other_models_are_called_as_they_are(hidden):
     assert with_padded_channels(model) is model
 
 
-def test_an_update_equals_a_step_of_keras():
+def test_an_update_equals_a_step_of_keras(widths):
     model = network(Conv(6, 3, activation="relu"), layers.MaxPool2D(), Conv(16, 3, activation="relu"))
     described = describe_keras_model(model, LOSS)
     task = task_of(described, learning_rate="0.5", epochs=1, batch_size=len(IMAGES))
 
     result = TFFTrainer((IMAGES, LABELS), path="in-process").train(task, described.initial, 0)
 
+    assert widths[-2:] == [8, 16]
     for change, gradient in zip(result.delta.arrays(), outputs_and_gradients(model, model)[1:], strict=True):
         np.testing.assert_allclose(change, 0.5 * gradient, rtol=1e-4, atol=1e-6)

@@ -1,6 +1,6 @@
 """Speed up a Keras model's convolutions by padding their channels with zeros to a multiple of eight.
 
-A processor's vector registers hold eight floats. If the last vector of a pixel's channels is partly empty, oneDNN uses
+With AVX2, a vector register holds eight floats. If the last vector of a pixel's channels is partly empty, oneDNN uses
 masked instructions, which are slow on some processors. The next convolution gives the added channels the weight zero,
 so the model computes the same function, and its variables are unchanged.
 """
@@ -13,14 +13,15 @@ from typing import Any
 from fabric_fl.learning.tff.runtime import tensorflow
 
 _VECTOR = 8
-_MOST_ADDED = 3  # More channels cost more than they save.
-_ELEMENTWISE = frozenset({"linear", "relu", "sigmoid", "tanh"})
+_MOST_ADDED = 3  # Adding more channels costs more than it saves.
+_ELEMENTWISE = ("linear", "relu", "sigmoid", "tanh")
 
 
 def with_padded_channels(model: Any) -> Callable[..., Any]:
     """Return a function that computes `model(x, training=…)`; the model itself if padding would not help it.
 
-    Channels are padded in a `Sequential` model, between two `Conv2D` layers that have only pooling between them.
+    Channels are padded in a `Sequential` model, between two `Conv2D` layers that have only pooling between them. The
+    model must be built from a task's architecture, in which no layer occurs twice.
     """
     if type(model) is not tensorflow().keras.Sequential or any(layer.activity_regularizer for layer in model.layers):
         return model  # type: ignore[no-any-return]
@@ -40,7 +41,9 @@ def with_padded_channels(model: Any) -> Callable[..., Any]:
 
 
 def _channels_to_add(layer: Any, following: Sequence[Any]) -> int:
-    if not _is_plain_convolution(layer) or layer.activation.__name__ not in _ELEMENTWISE:
+    if not _is_plain_convolution(layer) or layer.activation not in map(
+        tensorflow().keras.activations.get, _ELEMENTWISE
+    ):
         return 0
     count: int = -layer.filters % _VECTOR
     consumer = next((each for each in following if not _is_pooling(each)), None)

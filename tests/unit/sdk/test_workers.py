@@ -24,6 +24,7 @@ from fabric_fl.learning import DataError
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.workers import Worker
 from hlf.osutil.polling import poll_until
+from hlf.osutil.portability import limit_memory
 
 
 @pytest.fixture(scope="module")
@@ -84,6 +85,13 @@ def test_neither_process_needs_a_second_copy_of_a_large_array(worker):
 
     assert remote.call("sum") == len(array)
     assert (here < 0.2 * array.nbytes, there < 1.2 * array.nbytes) == (True, True)
+
+
+def test_an_array_that_does_not_fit_into_the_worker_is_an_error():
+    with closing(Worker()) as worker:
+        run(worker, limit_memory, 1)
+        with pytest.raises(WorkerError, match="signal 9"):
+            worker.place(np.zeros(2**25))
 
 
 def test_two_workers_run_at_the_same_time_and_call_back(worker):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from operator import sub
+from operator import sub, truediv
 from statistics import fmean, median
 from typing import Any
 
@@ -126,7 +126,12 @@ def targets(saved: Saved) -> str:
             time, memory = (ours[cost] / theirs[cost] for cost in ("seconds", "megabytes"))
             points = 100 * (ours["accuracy"][-1] - theirs["accuracy"][-1])
             accuracy = _judged(f"{points:+.2f}", f"± {_ACCURACY_POINTS}", round(abs(points), 2) <= _ACCURACY_POINTS)
-            cells = _judged(f"{time:.2f}", f"≤ {limit}", time <= limit), _judged(f"{memory:.2f}", "≤ 1", memory <= 1)
+            turns = list(map(truediv, saved[run.key]["seconds"], saved[runs["flower"][0].key]["seconds"]))
+            spread = f"; single turns {min(turns):.2f} to {max(turns):.2f}" if len(turns) > 1 else ""
+            cells = (
+                _judged(f"{time:.2f}", f"≤ {limit}", time <= limit) + spread,
+                _judged(f"{memory:.2f}", "≤ 1", memory <= 1),
+            )
             rows.append((run.label, *cells, accuracy))
     headings = ("beside Flower's simulation (target)", "time ÷ Flower's", "memory ÷ Flower's", "accuracy, in points")
     return "\n\n".join(filter(None, (_table(headings, rows) if rows else "", _fabric_beside_devnet(saved))))

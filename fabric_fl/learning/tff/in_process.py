@@ -15,7 +15,6 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.malloc_tuning import KeptMemory
-from fabric_fl.learning.tff.channel_padding import with_padded_channels
 from fabric_fl.learning.tff.client_update import (
     Batches,
     ClientUpdate,
@@ -74,7 +73,7 @@ class InProcess:
         self._memory = KeptMemory()
         self._model = keras_model
         self._weights = keras_model.weights
-        self._update = ClientUpdate(keras_model, task, predict=with_padded_channels(keras_model))
+        self._update = ClientUpdate(keras_model, task, predict=_padded_if_convolutional(keras_model))
         self._options = {name: tf.constant(value) for name, value in hyper_parameters(task).items()}
         self._interface = interface
         self._weighted = weighted
@@ -210,6 +209,14 @@ class InProcess:
         gradients = tape.gradient(loss, trained, unconnected_gradients=tf.UnconnectedGradients.ZERO)
         known = {id(variable): tf.convert_to_tensor(slope) for variable, slope in zip(trained, gradients, strict=True)}
         return [known.get(id(variable), tf.zeros(variable.shape)) for variable in self._weights]
+
+
+def _padded_if_convolutional(keras_model: Any) -> Any:
+    if not any(isinstance(layer, tensorflow().keras.layers.Conv2D) for layer in keras_model.layers):
+        return keras_model
+    from fabric_fl.learning.tff.channel_padding import with_padded_channels  # Other jobs do not load it.
+
+    return with_padded_channels(keras_model)
 
 
 def _batches(x: Array, y: Array, size: int) -> Iterator[tuple[int, tuple[Any, Any]]]:

@@ -3,8 +3,9 @@
 Two jobs with one private folder would repeat each other's steps, and both would eventually fail with an error that does
 not mention the other. The operating system releases the lock however the job ends.
 
-Taking the lock and recording its owner are two steps, and the only way to probe a lock is to take it for a moment. So
-jobs and probes first take a second, short lock: the guard.
+A second lock, the guard, is held briefly while a job takes the job lock and records itself, and while a process checks
+whether a job runs. Without it, a check could read the previous job's record. Two checks could also mistake each other
+for a job, because each takes the job lock for a moment.
 """
 
 from __future__ import annotations
@@ -12,14 +13,13 @@ from __future__ import annotations
 import datetime
 import json
 import logging
-import math
 import os
 import socket
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -28,6 +28,7 @@ from fabric_fl.jobs.exit_status import recording_exit_status
 from fabric_fl.jobs.journal import make_folder, writing
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.polling import poll_until
 
 logger = logging.getLogger(__name__)
 
@@ -138,13 +139,11 @@ def _is_locked(folder: Path) -> bool | None:
 @contextmanager
 def _guarded(folder: Path) -> Iterator[None]:
     """Hold the guard during the `with` block, if it can be locked within `_GUARD_S`."""
-    deadline = time.monotonic() + _GUARD_S
     with ExitStack() as stack:
         with suppress(OSError):  # The folder has no guard, or its file system has no locks.
             guard = stack.enter_context((folder / _GUARD).open("r+"))
             stack.callback(portability.unlock, guard)
-            while not _try_to_lock(guard) and time.monotonic() < deadline:
-                time.sleep(_GUARD_LOOK_S)
+            poll_until(partial(_try_to_lock, guard), _GUARD_LOOK_S, _GUARD_S)
         yield
 
 
@@ -158,33 +157,32 @@ def _try_to_lock(file: IO[str]) -> bool:
 
 def _acquire_job_lock(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
     """Lock the job's lock file. If another job holds it, raise JobRunningError, or call `waits` and wait for it."""
-    deadline = time.monotonic() + _ENDING_S
-    while (owner := _lock_or_read_owner(file, folder, task)) is not None:
-        if time.monotonic() >= deadline:
-            other = f"another job takes part in {task} for this organisation: {owner}"
-            if waits is None:
-                raise JobRunningError(other)
-            waits(other)
-            deadline = math.inf
-        time.sleep(_LOOK_S)
+    attempt = partial(_try_to_become_owner, file, folder, task)
+    if poll_until(attempt, _LOOK_S, _ENDING_S):
+        return
+    other = f"another job takes part in {task} for this organisation: {_read_lock_owner(folder)}"
+    if waits is None:
+        raise JobRunningError(other)
+    waits(other)
+    poll_until(attempt, _LOOK_S)
 
 
-def _lock_or_read_owner(file: IO[str], folder: Path, task: str) -> LockOwner | None:
-    """Take the lock and record this process as its owner, or else return the process that holds it.
+def _try_to_become_owner(file: IO[str], folder: Path, task: str) -> bool:
+    """Take the lock and record this process as its owner; return False if another process holds it.
 
     If the file system has no locks, log a warning and continue without one.
     """
     with _guarded(folder):
         try:
             if not _try_to_lock(file):
-                return _read_lock_owner(folder)
+                return False
         except OSError as error:
             logger.warning("cannot prevent a second job for %s from starting here: %s", task, error.strerror)
         now = datetime.datetime.now(datetime.UTC)
         job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
         with writing(folder / _RECORD):
             write_atomically(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
-    return None
+    return True
 
 
 def _read_lock_owner(folder: Path) -> LockOwner:

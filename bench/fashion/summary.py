@@ -127,7 +127,7 @@ def targets(saved: Saved) -> str:
             points = 100 * (ours["accuracy"][-1] - theirs["accuracy"][-1])
             accuracy = _judged(f"{points:+.2f}", f"± {_ACCURACY_POINTS}", round(abs(points), 2) <= _ACCURACY_POINTS)
             turns = list(map(truediv, saved[run.key]["seconds"], saved[runs["flower"][0].key]["seconds"]))
-            spread = f"; single turns {min(turns):.2f} to {max(turns):.2f}" if len(turns) > 1 else ""
+            spread = f"; pairs of runs: {min(turns):.2f} to {max(turns):.2f}" if len(turns) > 1 else ""
             cells = (
                 _judged(f"{time:.2f}", f"≤ {limit}", time <= limit) + spread,
                 _judged(f"{memory:.2f}", "≤ 1", memory <= 1),

@@ -58,10 +58,11 @@ def fixed_numbers(shape: tuple[int, ...], place: int) -> Array:
 
     `place` acts as the seed, so that different tensors can get different values.
     """
-    return np.resize(np.roll(_period(), -101 * place), shape)  # Each `place` has another offset; 101 is arbitrary.
+    # Each `place` starts at another offset; 101 is arbitrary.
+    return np.resize(np.roll(_repeating_numbers(), -101 * place), shape)
 
 
 @cache
-def _period() -> Array:
+def _repeating_numbers() -> Array:
     drawn = hashlib.shake_256(b"fl/probe/v1").digest(2 * _PERIOD)
     return (np.frombuffer(drawn, "<u2") / 32768 - 1).astype(np.float32)

@@ -14,7 +14,7 @@ from fabric_fl.learning.tff.runtime import tensorflow
 
 _VECTOR = 8
 _MOST_ADDED = 3  # Adding more channels costs more than it saves.
-_ELEMENTWISE = ("linear", "relu", "sigmoid", "tanh")
+_ELEMENTWISE = ("linear", "relu", "sigmoid", "tanh")  # Unlike softmax, these activations do not mix channels.
 
 
 def with_padded_channels(model: Any) -> Callable[..., Any]:
@@ -51,15 +51,15 @@ def _channels_to_add(layer: Any, following: Sequence[Any]) -> int:
 
 
 def _is_plain_convolution(layer: Any) -> bool:
-    return type(layer) is tensorflow().keras.layers.Conv2D and layer.groups == 1 and _is_usual(layer)
+    return type(layer) is tensorflow().keras.layers.Conv2D and layer.groups == 1 and _is_float32_channels_last(layer)
 
 
 def _is_pooling(layer: Any) -> bool:
     kinds = tensorflow().keras.layers
-    return type(layer) in (kinds.MaxPooling2D, kinds.AveragePooling2D) and _is_usual(layer)
+    return type(layer) in (kinds.MaxPooling2D, kinds.AveragePooling2D) and _is_float32_channels_last(layer)
 
 
-def _is_usual(layer: Any) -> bool:
+def _is_float32_channels_last(layer: Any) -> bool:
     return bool(layer.data_format == "channels_last" and layer.dtype_policy.name == "float32")
 
 

@@ -212,9 +212,10 @@ class InProcess:
 
 
 def _padded_if_convolutional(keras_model: Any) -> Any:
+    """Return `with_padded_channels(keras_model)`, but import its module only for a model with convolutions."""
     if not any(isinstance(layer, tensorflow().keras.layers.Conv2D) for layer in keras_model.layers):
         return keras_model
-    from fabric_fl.learning.tff.channel_padding import with_padded_channels  # Other jobs do not load it.
+    from fabric_fl.learning.tff.channel_padding import with_padded_channels
 
     return with_padded_channels(keras_model)
 

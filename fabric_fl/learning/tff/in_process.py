@@ -73,7 +73,7 @@ class InProcess:
         self._memory = KeptMemory()
         self._model = keras_model
         self._weights = keras_model.weights
-        self._update = ClientUpdate(keras_model, task, predict=_padded_if_convolutional(keras_model))
+        self._update = ClientUpdate(keras_model, task, predict=_faster_if_convolutional(keras_model))
         self._options = {name: tf.constant(value) for name, value in hyper_parameters(task).items()}
         self._interface = interface
         self._weighted = weighted
@@ -211,13 +211,13 @@ class InProcess:
         return [known.get(id(variable), tf.zeros(variable.shape)) for variable in self._weights]
 
 
-def _padded_if_convolutional(keras_model: Any) -> Any:
-    """Return `with_padded_channels(keras_model)`, but import its module only for a model with convolutions."""
+def _faster_if_convolutional(keras_model: Any) -> Any:
+    """Return `with_faster_convolutions(keras_model)`, but import its module only for a model with convolutions."""
     if not any(isinstance(layer, tensorflow().keras.layers.Conv2D) for layer in keras_model.layers):
         return keras_model
-    from fabric_fl.learning.tff.channel_padding import with_padded_channels
+    from fabric_fl.learning.tff.convolutions import with_faster_convolutions
 
-    return with_padded_channels(keras_model)
+    return with_faster_convolutions(keras_model)
 
 
 def _batches(x: Array, y: Array, size: int) -> Iterator[tuple[int, tuple[Any, Any]]]:

@@ -16,7 +16,7 @@ from waiting import wait_for
 from fabric_fl.ledger.mirror import Mirror, cached_ledger
 from fabric_fl.ledger.mirror.cached_ledger import SharedCopy, followed_ledger
 from fl_chaincode.caller import Caller
-from fl_chaincode.training.status import status
+from fl_chaincode.training.status import common_status
 from hlf.gateway import Network
 from hlf.gateway.retry import RetryingContract
 
@@ -77,13 +77,18 @@ def test_the_copy_answers_as_the_peer_does_and_knows_what_was_just_written(tasks
         assert ledger.status(task) == tasks.ledgers[FIRST].status(task)
 
 
-def test_the_status_is_computed_once_for_each_block(tasks, task, asked, tmp_path, monkeypatch):
-    computed = []
-    with following(tasks, Mirror(tmp_path / "copy")) as ledger:
-        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
-        monkeypatch.setattr(cached_ledger, "status_rule", lambda *given: computed.append(0) or status(*given))
-        assert [ledger.status(task).submitted for _ in range(3)] == [()] * 3
-        assert computed == []
+def test_the_status_is_computed_once_for_each_block_and_all_jobs(tasks, task, asked, tmp_path, monkeypatch):
+    computed, shared, mirror = [], SharedCopy(), Mirror(tmp_path / "copy")
+    with following(tasks, mirror, FIRST, shared) as first, following(tasks, mirror, SECOND, shared) as second:
+        wait_for(lambda: is_answered_by_the_copy(first, task, asked))
+        monkeypatch.setattr(cached_ledger, "common_status", lambda *given: computed.append(0) or common_status(*given))
+        send(first, task)
+        statuses = [ledger.status(task) for ledger in (first, second, first, second)]
+    assert [(status.submitted, status.is_update_due) for status in statuses] == [
+        ((FIRST,), False),
+        ((FIRST,), True),
+    ] * 2
+    assert len(computed) == 1
 
 
 def test_jobs_that_share_a_copy_get_their_events_and_their_own_status_from_it(

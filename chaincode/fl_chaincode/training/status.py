@@ -6,6 +6,7 @@ an *exchange* is one step of the multi-party computation in a linked analysis (v
 """
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from fl_chaincode import lookup
 from fl_chaincode.caller import Caller
@@ -33,9 +34,27 @@ from fl_chaincode.training.pending_actions import TaskSnapshot
 CREATED = "created"
 
 
+class CommonStatus(NamedTuple):
+    """What a task's status is for every caller: the answer without `actions`, and the records that decide those."""
+
+    answer: TaskStatus
+    snapshot: TaskSnapshot
+
+
 def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
     """Return a task's current state, and the calls that are due from the caller's organisation."""
     state.prefetch([Task.key_of(task_id), Head.key_of(task_id), Participant.key_of(caller.msp_id)])
+    return with_actions(state, caller, common_status(state, task_id))
+
+
+def with_actions(state: Reader, caller: Caller, common: CommonStatus) -> TaskStatus:
+    """Return a task's status with the calls that are due from the caller's organisation."""
+    due = pending_actions.actions(common.snapshot, caller.msp_id) if _is_active(state, caller) else []
+    return {**common.answer, "actions": due}
+
+
+def common_status(state: Reader, task_id: str) -> CommonStatus:
+    """Return the part of a task's status that does not depend on the caller."""
     task = lookup.task(state, task_id)
     head = lookup.head(state, task_id)
     rounds = (Round.key_of(task_id, number) for number in (head.round, *head.unsettled))
@@ -63,13 +82,13 @@ def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
         "attestations": dict(snapshot.attestations),
         "unsettled": list(snapshot.unsettled),
         "cancel": {"wanted_by": sorted(wanted), "decided": cancelled},
-        "actions": pending_actions.actions(snapshot, caller.msp_id) if _is_active(state, caller) else [],
+        "actions": [],
     }
     if exchange is not None:
         answer["exchange"] = exchange
     if task.series is not None and stored.status == WAITING:
         answer["renewal"] = repeated_analyses.renewal_status(state, task, lookup.maskings(state, task))
-    return answer
+    return CommonStatus(answer, snapshot)
 
 
 def _status_keys(state: Reader, task: Task, head: Head, round_: Round) -> Iterator[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, fields
+from dataclasses import fields
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +22,7 @@ def inputs_to_json(inputs: RoundInputs) -> Json:
     return {**_shallow_asdict(inputs), **_model_and_state_to_json(inputs.model, inputs.state)} | {
         "server": dict(inputs.server),
         "rule": dict(inputs.rule),
-        "updates": [_paths_to_strings(asdict(update)) for update in inputs.updates],
+        "updates": [_paths_to_strings(_shallow_asdict(update)) for update in inputs.updates],
         "groups": [dict(group) for group in inputs.groups],
         "pieces": {participant: dict(pieces) for participant, pieces in inputs.pieces.items()},
     }
@@ -63,7 +63,7 @@ def result_from_json(value: Json) -> AggregationResult:
 
 def file_to_json(file: BlobFile) -> Json:
     """Convert a `BlobFile`, the description of a local file without its content, to a JSON object."""
-    return _paths_to_strings(asdict(file))
+    return _paths_to_strings(_shallow_asdict(file))
 
 
 def file_from_json(value: Json) -> BlobFile:
@@ -101,7 +101,7 @@ def _file_fingerprint_from_json(value: Json) -> Fingerprint | None:
     return inode, size, modified, changed
 
 
-def _shallow_asdict(value: RoundInputs | AggregationResult) -> Json:
+def _shallow_asdict(value: RoundInputs | AggregationResult | UpdateInput | BlobFile) -> Json:
     return {field.name: getattr(value, field.name) for field in fields(value)}
 
 

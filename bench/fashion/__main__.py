@@ -34,6 +34,7 @@ def main() -> None:
         parser.error(f"no such run: {', '.join(sorted(unknown))}; there are {', '.join(sorted(names))}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Clean up as after Ctrl-C.
     chosen = [run for run in runs if not given.report and _is_chosen(run, given) and _can_run(run)]
+    given.results.parent.mkdir(parents=True, exist_ok=True)
     saved = report.read(given.results)
     done = {run.key: 0 if given.again else _times_saved(run, saved) for run in chosen}
     if given.series == "targets" and not _is_one_measurement(chosen, saved):

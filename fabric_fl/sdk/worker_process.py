@@ -199,11 +199,10 @@ def _look_in(path: Sequence[str], directory: Path) -> None:
 
 
 def _schedule_as_batch() -> None:
-    """On Linux, switch to the scheduling policy `SCHED_BATCH`, which speeds up Keras's `fit`. The priority is kept.
+    """On Linux, switch to the scheduling policy `SCHED_BATCH`, with the same priority.
 
-    At its end, `fit` wakes a background thread of `tf.data` and waits for it to stop. If all cores are busy, that
-    thread can run before its stop flag is set. It then goes back to sleep, which can double the time of `fit`.
-    With `SCHED_BATCH`, a woken thread does not interrupt the running one, so the flag is usually set in time.
+    A woken thread then does not interrupt the running one. So a `fit` on the user's own `tf.data.Dataset` less often
+    has the wait that `learning/keras/autotuning.py` describes.
     """
     if sys.platform == "linux":
         with suppress(OSError):  # A container may forbid it.

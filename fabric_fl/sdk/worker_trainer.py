@@ -10,6 +10,7 @@ from pickle import PicklingError
 from typing import Any, cast
 
 from fabric_fl.learning.import_allowlist import allowed_factories, allowing
+from fabric_fl.learning.keras.autotuning import turn_off_autotuning
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.workers import Remote, Worker
@@ -107,6 +108,7 @@ class _Copy:
             take_turns()
 
     def run(self, factories: Collection[str], method: str, arguments: Sequence[Any], keywords: dict[str, Any]) -> Any:
+        turn_off_autotuning()  # The user's code may have imported Keras in the last call.
         with allowing(*factories):
             return getattr(self._trainer, method)(*arguments, **keywords)
 

@@ -8,6 +8,7 @@ import sys
 import threading
 import warnings
 from pathlib import Path
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -136,6 +137,28 @@ def test_a_keras_model_that_organisations_share_trains_as_their_own_would(networ
     ours = network.train(task, DATA, holdout=0.25).committed.weights.tensors.flat()
     expected = reference.train(task, DATA, holdout=0.25, path="in-process").committed.weights.tensors.flat()
     assert ours == pytest.approx(expected, abs=1e-5)
+
+
+@pytest.mark.tff
+def test_keras_fits_arrays_without_autotuning_in_workers_only_and_gives_the_same_model(both):
+    from fabric_fl.learning.tff.runtime import tensorflow
+
+    def build():
+        keras = tensorflow().keras
+        model = keras.Sequential([keras.Input((3,)), keras.layers.Dense(1, kernel_initializer="ones")])
+        model.compile("sgd", "mse")
+        return model
+
+    def fit(model, job):
+        dataset = tensorflow().data.Dataset
+        with patch.object(dataset, "__iter__", autospec=True, side_effect=dataset.__iter__) as iterate:
+            model.fit(*job.data, batch_size=8, verbose=0)
+        job.log(autotuned=sum(call.args[0].options().autotune.enabled is not False for call in iterate.call_args_list))
+
+    ours, expected = both("autotuning", fl.weights_of(build()), DATA, {}, lambda: {"model": build, "fit": fit})
+
+    assert ours.committed.digest == expected.committed.digest
+    assert (ours.history[-1]["autotuned"], expected.history[-1]["autotuned"]) == (0, 1)
 
 
 def test_seeds_stay_secret(network):

@@ -77,18 +77,17 @@ def test_the_copy_answers_as_the_peer_does_and_knows_what_was_just_written(tasks
         assert ledger.status(task) == tasks.ledgers[FIRST].status(task)
 
 
-def test_the_status_is_computed_once_for_each_block_and_all_jobs(tasks, task, asked, tmp_path, monkeypatch):
+def test_a_tasks_status_is_computed_once_for_each_block_and_all_jobs(tasks, task, asked, tmp_path, monkeypatch):
     computed, shared, mirror = [], SharedCopy(), Mirror(tmp_path / "copy")
+    other = tasks.create("other", sending="sealed")
     with following(tasks, mirror, FIRST, shared) as first, following(tasks, mirror, SECOND, shared) as second:
         wait_for(lambda: is_answered_by_the_copy(first, task, asked))
         monkeypatch.setattr(cached_ledger, "common_status", lambda *given: computed.append(0) or common_status(*given))
         send(first, task)
-        statuses = [ledger.status(task) for ledger in (first, second, first, second)]
-    assert [(status.submitted, status.is_update_due) for status in statuses] == [
-        ((FIRST,), False),
-        ((FIRST,), True),
-    ] * 2
-    assert len(computed) == 1
+        statuses = [ledger.status(each) for ledger in (first, second) for each in (task, other)]
+    assert [status.submitted for status in statuses] == [(FIRST,), (), (FIRST,), ()]
+    assert [status.is_update_due for status in statuses] == [False, True, True, True]
+    assert len(computed) == 2
 
 
 def test_jobs_that_share_a_copy_get_their_events_and_their_own_status_from_it(

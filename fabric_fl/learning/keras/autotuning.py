@@ -2,7 +2,7 @@
 
 At its end, `fit` wakes the autotuning thread and waits for it to stop. If all cores are busy, that thread can run
 before its stop flag is set. It then goes back to sleep, for up to as long as `fit` has taken. Such a dataset only picks
-rows from arrays, so there is nothing to tune, and its batches stay the same.
+rows from arrays, so there is nothing to tune, and its batches stay the same. `evaluate` and `predict` use it, too.
 """
 
 from __future__ import annotations

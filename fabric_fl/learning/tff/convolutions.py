@@ -1,4 +1,4 @@
-"""Speed up a Keras model's convolutions in two ways, which change neither its function nor its variables.
+"""Speed up a Keras model's convolutions. Its variables, and its results for finite weights, stay the same.
 
 - Channels are padded with zeros to a multiple of eight. With AVX2, a vector register holds eight floats. If the last
   vector of a pixel's channels is partly empty, oneDNN uses masked instructions, which are slow on some processors. The

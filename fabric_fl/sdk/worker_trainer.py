@@ -26,9 +26,15 @@ _STAYING = ("module", "together")
 """Methods whose results are of use only in this process. `module` must also work after the workers have ended."""
 
 
-def preload_libraries(worker: Worker) -> None:
-    """Let a worker import the libraries that this process has imported, because training will probably need them."""
-    worker.preload(*(name for library, names in _LIBRARIES.items() if library in sys.modules for name in names))
+def start_workers(count: int, threads: int) -> list[Worker]:
+    """Start workers that import the libraries that this process has imported, as training will probably need them."""
+    loaded = [library for library in _LIBRARIES if library in sys.modules]
+    # TensorFlow may import Keras, which on PyTorch opens the GPU. A fork could not use it then.
+    can_share = "tensorflow" in loaded and "torch" not in loaded
+    workers = Worker.several(count, threads, _LIBRARIES["tensorflow"] if can_share else ())
+    for worker in workers:
+        worker.preload(*(name for library in loaded for name in _LIBRARIES[library]))
+    return workers
 
 
 def balanced(sizes: Mapping[str, int], workers: Sequence[Worker]) -> dict[str, Worker]:

@@ -1,7 +1,9 @@
 """Worker processes that hold objects for this process, and run their methods.
 
 A call behaves like a local one: its errors, warnings, log records and printed text arrive in this process. loky starts
-the workers, so the user's program is not imported again, and cloudpickle sends functions from scripts and notebooks.
+the workers or their fork server, so the user's program is not imported again. cloudpickle sends functions from scripts
+and notebooks.
+
 A pool would not do, because its calls may go to any process, and it replaces processes that grow. Pickles pass only
 through private pipes between a process and its own children. Large arrays are read while they are sent, so no other
 thread may change them during a call.
@@ -18,7 +20,7 @@ import sys
 import threading
 import warnings
 from collections import defaultdict
-from collections.abc import Callable, MutableMapping
+from collections.abc import Callable, MutableMapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass
@@ -39,6 +41,7 @@ from loky.backend.process import LokyProcess
 from fabric_fl.aggregation.errors import WorkerError
 from fabric_fl.sdk import worker_process
 from fabric_fl.sdk.callback import Callback
+from fabric_fl.sdk.fork_server import ForkedProcess, fork_workers
 from fabric_fl.sdk.worker_process import CHUNK_BYTES, Pickled, outcome_of, send, value_of
 
 _THREAD_LIMITS = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "TF_NUM_INTRAOP_THREADS")
@@ -58,19 +61,28 @@ class Worker:
 
     Args:
         threads: The number of threads for each numerical library, unless the environment sets one.
+        forked: The pipe and the process from `fork_workers`. By default, a new process is started.
     """
 
-    def __init__(self, threads: int = 1) -> None:
-        limits = dict.fromkeys(_THREAD_LIMITS, str(threads))
-        self._environment = limits | _TENSORFLOW_SETTINGS | dict(os.environ)
+    def __init__(self, threads: int = 1, forked: tuple[Connection, ForkedProcess] | None = None) -> None:
+        self._environment = _environment(threads)
         self._callbacks: WeakValueDictionary[int, Callback] = WeakValueDictionary()
         # Only this thread uses the pipe, so that Ctrl-C never leaves half a message in it.
         self._courier = ThreadPoolExecutor(1, "worker")
         self._lock = threading.Lock()
         self._is_closed = False
-        self._start()
+        self._process: LokyProcess | ForkedProcess
+        self._pipe, self._process = forked or self._start()
+        self._is_running = True
         # At the program's end, `multiprocessing` calls this before it waits for its processes.
         self._close_once = Finalize(None, self._close, exitpriority=0)
+
+    @classmethod
+    def several(cls, count: int, threads: int, shared: Sequence[str] = ()) -> list[Worker]:
+        """Start `count` workers. On Linux, they are forks of one process that has preloaded the modules `shared`."""
+        if count > 1 and shared and sys.platform == "linux":
+            return [cls(threads, forked) for forked in fork_workers(count, shared, _environment(threads))]
+        return [cls(threads) for _ in range(count)]
 
     def preload(self, *modules: str) -> None:
         """Let the worker import modules, or call each `module:function`, without waiting. Failures are ignored."""
@@ -118,13 +130,13 @@ class Worker:
                 raise _closed_error()
             return self._courier.submit(self._exchange, request, may_restart=may_restart)
 
-    def _start(self) -> None:
-        self._pipe, other_end = multiprocessing.Pipe()
+    def _start(self) -> tuple[Connection, LokyProcess]:
+        pipe, other_end = multiprocessing.Pipe()
         arguments = (other_end, os.getpid(), multiprocessing.get_start_method(allow_none=True))
         with other_end:
-            self._process = LokyProcess(target=worker_process.serve, args=arguments, env=self._environment)
-            self._process.start()
-        self._is_running = True
+            process = LokyProcess(target=worker_process.serve, args=arguments, env=self._environment)
+            process.start()
+        return pipe, process
 
     def _kill(self) -> None:
         if self._is_running:
@@ -150,7 +162,8 @@ class Worker:
             if may_restart and not (self._is_closed or (self._is_running and self._process.is_alive())):
                 self._kill()
                 self._pipe.close()
-                self._start()
+                self._pipe, self._process = self._start()
+                self._is_running = True
         with suppress(OSError):  # If the process has died, `_receive` reports that.
             send(self._pipe, None, request)
         failures = []
@@ -245,6 +258,10 @@ class _ObjectPickler(_Pickler):
         return super().reducer_override(item)
 
 
+def _environment(threads: int) -> dict[str, str]:
+    return dict.fromkeys(_THREAD_LIMITS, str(threads)) | _TENSORFLOW_SETTINGS | dict(os.environ)
+
+
 def _set_aside_if_large(large: list[pickle.PickleBuffer], buffer: pickle.PickleBuffer) -> bool:
     """Add a large buffer to `large`. Return True for a small one, which is then copied into the pickle."""
     if buffer.raw().nbytes < CHUNK_BYTES:
@@ -253,7 +270,7 @@ def _set_aside_if_large(large: list[pickle.PickleBuffer], buffer: pickle.PickleB
     return False
 
 
-def _has_message(pipe: Connection, process: LokyProcess) -> bool:
+def _has_message(pipe: Connection, process: LokyProcess | ForkedProcess) -> bool:
     """Wait for a message; False if the process ends first. Its children may keep the pipe open."""
     while not pipe.poll(_POLL_S):
         if not process.is_alive():

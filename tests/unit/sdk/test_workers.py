@@ -13,7 +13,7 @@ import traceback
 import tracemalloc
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import numpy as np
@@ -27,10 +27,16 @@ from hlf.osutil.polling import poll_until
 from hlf.osutil.portability import limit_memory
 
 
-@pytest.fixture(scope="module")
-def worker():
-    with closing(Worker()) as started:
-        yield started
+@contextmanager
+def pair(*shared):
+    with ExitStack() as resources:
+        yield [resources.enter_context(closing(worker)) for worker in Worker.several(2, 1, shared)]
+
+
+@pytest.fixture(scope="module", params=[(), ("numpy.random",)], ids=["new", "forked"])
+def worker(request):
+    with pair(*request.param) as started:
+        yield started[0]
 
 
 def run(worker, function, *arguments):
@@ -222,6 +228,51 @@ def test_a_dead_worker_is_reported_and_replaced():
         worker.place(1)
 
 
+forks = pytest.mark.skipif(sys.platform != "linux", reason="workers are forked only on Linux")
+
+
+@forks
+def test_forks_share_one_import_but_not_their_random_numbers(tmp_path, monkeypatch):
+    (tmp_path / "library.py").write_text("import os, numpy.random\nPID = os.getpid()")
+    monkeypatch.syspath_prepend(tmp_path)
+    with pair("library") as workers:
+        seen = [run(each, lambda: (sys.modules["library"].PID, os.getpid(), np.random.random())) for each in workers]
+    importers, pids, numbers = map(set, zip(*seen, strict=True))
+
+    assert (len(importers), len(pids), len(numbers)) == (1, 2, 2)
+    assert [pid for pid in (*importers, *pids) if Path(f"/proc/{pid}").exists()] == []
+
+
+@forks
+def test_a_dead_fork_is_reported_and_replaced_and_the_other_keeps_its_objects():
+    with pair("json") as (first, second):
+        kept = second.place([1])
+        with pytest.raises(WorkerError, match="with status 3"):
+            run(first, os._exit, 3)
+        assert (run(first, abs, -2), kept.call("copy")) == (2, [1])
+
+
+@forks
+def test_the_death_of_the_fork_server_is_reported_and_its_workers_are_replaced():
+    with pair("json") as (first, second):
+        pids = [run(each, os.getpid) for each in (first, second)]
+        with pytest.raises(WorkerError, match="by signal 9"):
+            run(first, lambda: os.kill(os.getppid(), signal.SIGKILL) or threading.Event().wait())
+        assert [run(each, abs, -2) for each in (first, second)] == [2, 2]
+        assert poll_until(lambda: not any(map(is_running, pids)), 0.05, 60)
+
+
+@forks
+def test_closing_does_not_wait_for_the_fork_servers_import(tmp_path, monkeypatch):
+    note = tmp_path / "pid"
+    (tmp_path / "endless.py").write_text(f"import os, signal\nos.symlink(str(os.getpid()), '{note}')\nsignal.pause()")
+    monkeypatch.syspath_prepend(tmp_path)
+    with pair("endless") as workers:
+        workers[0].preload("json")
+        assert poll_until(note.is_symlink, 0.05, 60)
+    assert not is_running(note.readlink())
+
+
 PARENT = """
 import os, subprocess, sys, threading
 from fabric_fl.sdk.workers import Worker
@@ -231,17 +282,18 @@ def work(wait):
     child = subprocess.Popen(["sleep", "600"])
     siblings = open(f"/proc/{os.getppid()}/task/{os.getppid()}/children")
     with siblings:
-        print(child.pid, siblings.read())
+        print(child.pid, os.getppid(), siblings.read(), flush=True)
     if wait:
         threading.Event().wait()
 
-Worker().place(work).call("__call__", sys.argv[1] == "killed")
+Worker.several(2, 1, sys.argv[2:])[0].place(work).call("__call__", sys.argv[1] == "killed")
 """
 
 
 @pytest.mark.parametrize("end", ["killed", "without close"])
-def test_no_process_outlives_the_parent(end):
-    with subprocess.Popen([sys.executable, "-c", PARENT, end], stdout=subprocess.PIPE, text=True) as parent:
+@pytest.mark.parametrize("shared", [[], ["json"]], ids=["new", "forked"])
+def test_no_process_outlives_the_parent(end, shared):
+    with subprocess.Popen([sys.executable, "-c", PARENT, end, *shared], stdout=subprocess.PIPE, text=True) as parent:
         pids = parent.stdout.readline().split()
         if end == "killed":
             parent.kill()

@@ -1,0 +1,138 @@
+"""Start several workers as forks of one process that has imported a library, so that it is loaded only once.
+
+The user's process cannot be forked, because TensorFlow has usually started its threads there. The fork server of
+`multiprocessing` would import the user's program, could not be given an environment, and would outlive the network.
+"""
+
+from __future__ import annotations
+
+import logging
+import multiprocessing
+import os
+import signal
+import sys
+import threading
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from multiprocessing.connection import Connection, wait
+from pathlib import Path
+
+import numpy as np
+from loky.backend.process import LokyProcess
+
+from fabric_fl.sdk import worker_process
+
+
+def fork_workers(
+    count: int, modules: Sequence[str], environment: Mapping[str, str]
+) -> list[tuple[Connection, ForkedProcess]]:
+    """Start a fork server without waiting for it, and return each worker's pipe and process. This needs Linux.
+
+    Args:
+        count: The number of workers.
+        modules: What the server imports, as in `Worker.preload`. That must neither start threads nor open a GPU.
+        environment: The environment variables of the server and its workers.
+    """
+    pipes, their_pipes = zip(*(multiprocessing.Pipe() for _ in range(count)), strict=True)
+    reports, their_reports = zip(*(multiprocessing.Pipe(duplex=False) for _ in range(count)), strict=True)
+    start_method = multiprocessing.get_start_method(allow_none=True)
+    arguments = (their_pipes, their_reports, os.getpid(), start_method, Path.cwd(), modules)
+    server = LokyProcess(target=_serve_forks, args=arguments, env=environment)
+    server.start()
+    for end in (*their_pipes, *their_reports):
+        end.close()
+    return [(pipe, ForkedProcess(server, own, reports)) for pipe, own in zip(pipes, reports, strict=True)]
+
+
+class ForkedProcess:
+    """A fork server's child, with the attributes of `multiprocessing.Process` that `Worker` needs.
+
+    Until the child exists, this object stands for the server.
+
+    Args:
+        server: The fork server.
+        reports: The pipe on which the server sends the child's process ID, and later its exit code.
+        all_reports: Those pipes of all its children. The last child to be joined also joins the server.
+    """
+
+    def __init__(self, server: LokyProcess, reports: Connection, all_reports: Sequence[Connection]) -> None:
+        self._server, self._reports, self._all_reports = server, reports, all_reports
+        self._lock = threading.Lock()
+        self._pid: int | None = None
+        self._exitcode: int | None = None
+
+    @property
+    def pid(self) -> int:
+        """The process ID."""
+        self._read_reports()
+        return self._pid or int(self._server.pid)
+
+    @property
+    def exitcode(self) -> int | None:
+        """The exit status, or the negative number of the signal that ended the process; None while it runs."""
+        self._read_reports()
+        return self._exitcode
+
+    def is_alive(self) -> bool:
+        """Return whether the process runs, or is still to be started."""
+        return self.exitcode is None
+
+    def terminate(self) -> None:
+        """Send the process SIGTERM, unless it has ended."""
+        if self.is_alive():
+            with suppress(ProcessLookupError):
+                os.kill(self.pid, signal.SIGTERM)
+
+    def join(self) -> None:
+        """Wait until the process has ended."""
+        self._read_reports(timeout=None)
+        self._reports.close()
+        if all(reports.closed for reports in self._all_reports):
+            self._server.join()
+
+    def _read_reports(self, timeout: float | None = 0) -> None:
+        with self._lock:
+            try:
+                while self._exitcode is None and self._reports.poll(timeout):
+                    self._pid, self._exitcode = self._reports.recv()
+            except EOFError:  # The server has died, and its children end with it.
+                self._server.join()
+                self._exitcode = self._server.exitcode or -signal.SIGKILL
+
+
+def _serve_forks(
+    pipes: Sequence[Connection],
+    reports: Sequence[Connection],
+    parent: int,
+    start_method: str | None,
+    directory: Path,
+    modules: Sequence[str],
+) -> None:
+    """Import the modules, fork a worker for each pipe, and report on them until all or the parent have ended."""
+    worker_process.leave_terminal()
+    logging.root.addHandler(placeholder := logging.NullHandler())  # Otherwise libraries add handlers of their own.
+    worker_process.preload(sys.path, directory, modules)
+    logging.root.removeHandler(placeholder)
+    running = {}
+    try:
+        for pipe, own in zip(pipes, reports, strict=True):
+            others = [end for end in (*pipes, *reports) if end is not pipe]
+            arguments = (pipe, others, os.getpid(), start_method)
+            worker = multiprocessing.get_context("fork").Process(target=_serve_as_fork, args=arguments)
+            worker.start()
+            pipe.close()
+            own.send((worker.pid, None))
+            running[worker] = own
+        while running and os.getppid() == parent:
+            wait([worker.sentinel for worker in running], worker_process.WATCH_S)
+            for worker in [worker for worker in running if not worker.is_alive()]:
+                running.pop(worker).send((worker.pid, worker.exitcode))
+    finally:  # A normal exit would wait for the workers, which wait for this process to end.
+        worker_process.kill_group(os.getpid())
+
+
+def _serve_as_fork(pipe: Connection, others: Sequence[Connection], server: int, start_method: str | None) -> None:
+    for end in others:
+        end.close()
+    np.random.seed()  # Otherwise all forks would draw the same numbers.
+    worker_process.serve(pipe, server, start_method)

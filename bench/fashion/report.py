@@ -25,7 +25,7 @@ _JOB_METHOD = """\
 All get the same cores, split, first weights and settings. Each organisation holds out 5% of its images. The simulations
 measure each model on those of all ten; in fabric-fl, the seven validators measure it on theirs. Accuracy is that on
 the 10,000 test images. A run is timed from the start of its program to its last model, with the peak memory of all
-its processes. Rows with a range ran three times, and show the median time and memory. The others ran once."""
+its processes. Rows with a range ran three times, and show medians. The others ran once."""
 _ALGORITHMS = """\
 ## Algorithms for uneven organisations
 

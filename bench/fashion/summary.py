@@ -87,7 +87,7 @@ def comparison(saved: Saved, *, for_users: bool) -> str:
     rows = [
         (
             run.label + ("" if record.get("commit") == commit else r" \*"),
-            f"{record['accuracy'][-1]:.1%}" if record["accuracy"] else "",
+            f"{_last_accuracy(record):.1%}" if record["accuracy"] else "",
             _duration(saved[run.key]["seconds"]),
             f"{record['megabytes'] / 1000:.1f} GB" if record["accuracy"] else "",
             *([] if for_users else [f"{record['processor_seconds']:.0f} s" if record["accuracy"] else ""]),
@@ -124,7 +124,7 @@ def targets(saved: Saved) -> str:
         if {name, "flower"} <= runs.keys():
             (run, ours), theirs = runs[name], runs["flower"][1]
             time, memory = (ours[cost] / theirs[cost] for cost in ("seconds", "megabytes"))
-            points = 100 * (ours["accuracy"][-1] - theirs["accuracy"][-1])
+            points = 100 * (_last_accuracy(ours) - _last_accuracy(theirs))
             accuracy = _judged(f"{points:+.2f}", f"± {_ACCURACY_POINTS}", round(abs(points), 2) <= _ACCURACY_POINTS)
             turns = list(map(truediv, saved[run.key]["seconds"], saved[runs["flower"][0].key]["seconds"]))
             spread = f"; pairs of runs: {min(turns):.2f} to {max(turns):.2f}" if len(turns) > 1 else ""
@@ -200,9 +200,14 @@ def _duration(seconds: Sequence[float]) -> str:
     return f"{median(seconds):.0f} s" + (f" ({min(seconds):.0f} to {max(seconds):.0f})" if len(seconds) > 1 else "")
 
 
+def _last_accuracy(record: Mapping[str, Any]) -> float:
+    """Return the accuracy of a benchmark run's last model: the median of all its measurements that are saved."""
+    return float(median(record.get("last_accuracy", record["accuracy"][-1:])))
+
+
 def _outcome(record: Mapping[str, Any]) -> str:
     """Return a benchmark run's final accuracy and duration as text, such as "85.0% in 120 s"."""
-    return f"{record['accuracy'][-1]:.1%} in {record['seconds']:.0f} s"
+    return f"{_last_accuracy(record):.1%} in {record['seconds']:.0f} s"
 
 
 def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

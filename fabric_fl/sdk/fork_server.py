@@ -12,10 +12,12 @@ import os
 import signal
 import sys
 import threading
+import warnings
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from multiprocessing.connection import Connection, wait
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 from loky.backend.process import LokyProcess
@@ -78,10 +80,10 @@ class ForkedProcess:
         return self.exitcode is None
 
     def terminate(self) -> None:
-        """Send the process SIGTERM, unless it has ended."""
+        """Kill the process, unless it has ended. The server then kills that process's children."""
         if self.is_alive():
             with suppress(ProcessLookupError):
-                os.kill(self.pid, signal.SIGTERM)
+                os.kill(self.pid, signal.SIGKILL)
 
     def join(self) -> None:
         """Wait until the process has ended."""
@@ -110,10 +112,13 @@ def _serve_forks(
 ) -> None:
     """Import the modules, fork a worker for each pipe, and report on them until all or the parent have ended."""
     worker_process.leave_terminal()
-    logging.root.addHandler(placeholder := logging.NullHandler())  # Otherwise libraries add handlers of their own.
-    worker_process.preload(sys.path, directory, modules)
-    logging.root.removeHandler(placeholder)
-    running = {}
+    has_imported = threading.Event()
+    watcher = threading.Thread(target=_end_with_parent, args=(parent, has_imported), daemon=True)
+    watcher.start()
+    _preload_quietly(directory, modules)
+    has_imported.set()
+    watcher.join()  # A process with several threads cannot be forked safely.
+    running: dict[Any, Connection] = {}
     try:
         for pipe, own in zip(pipes, reports, strict=True):
             others = [end for end in (*pipes, *reports) if end is not pipe]
@@ -126,9 +131,24 @@ def _serve_forks(
         while running and os.getppid() == parent:
             wait([worker.sentinel for worker in running], worker_process.WATCH_S)
             for worker in [worker for worker in running if not worker.is_alive()]:
+                worker_process.kill_group(worker.pid)
                 running.pop(worker).send((worker.pid, worker.exitcode))
     finally:  # A normal exit would wait for the workers, which wait for this process to end.
         worker_process.kill_group(os.getpid())
+
+
+def _end_with_parent(parent: int, until: threading.Event) -> None:
+    while not until.wait(worker_process.WATCH_S):
+        if os.getppid() != parent:
+            worker_process.kill_group(os.getpid())
+
+
+def _preload_quietly(directory: Path, modules: Sequence[str]) -> None:
+    """Import the modules without their warnings and log records, which the parent's own import has shown."""
+    logging.root.addHandler(placeholder := logging.NullHandler())  # This also keeps libraries from adding handlers.
+    with warnings.catch_warnings(action="ignore"):
+        worker_process.preload(sys.path, directory, modules)
+    logging.root.removeHandler(placeholder)
 
 
 def _serve_as_fork(pipe: Connection, others: Sequence[Connection], server: int, start_method: str | None) -> None:

@@ -142,7 +142,8 @@ class Worker:
         if self._is_running:
             self._is_running = False
             self._process.terminate()  # A process that is still starting has no group yet.
-            worker_process.kill_group(self._process.pid)
+            if isinstance(self._process, LokyProcess):  # The ID of a dead fork may belong to another process by now.
+                worker_process.kill_group(self._process.pid)
             self._process.join()
 
     def _result(self, call: Future[bytes]) -> Any:
@@ -152,7 +153,8 @@ class Worker:
                 pass
         except KeyboardInterrupt:
             if not call.cancel() and not call.done():
-                os.kill(self._process.pid, signal.SIGINT)
+                with suppress(ProcessLookupError):  # It has just died.
+                    os.kill(self._process.pid, signal.SIGINT)
             raise
         return value_of(call.result())
 

@@ -22,6 +22,7 @@ import pytest
 from fabric_fl.aggregation import WorkerError
 from fabric_fl.learning import DataError
 from fabric_fl.sdk.callback import Callback
+from fabric_fl.sdk.worker_trainer import start_workers
 from fabric_fl.sdk.workers import Worker
 from hlf.osutil.polling import poll_until
 from hlf.osutil.portability import limit_memory
@@ -263,14 +264,49 @@ def test_the_death_of_the_fork_server_is_reported_and_its_workers_are_replaced()
 
 
 @forks
-def test_closing_does_not_wait_for_the_fork_servers_import(tmp_path, monkeypatch):
-    note = tmp_path / "pid"
-    (tmp_path / "endless.py").write_text(f"import os, signal\nos.symlink(str(os.getpid()), '{note}')\nsignal.pause()")
+def test_the_shared_import_shows_nothing_and_adds_no_handler(tmp_path, monkeypatch, capfd):
+    (tmp_path / "noisy.py").write_text("import logging, warnings\nlogging.error('old')\nwarnings.warn('old')")
     monkeypatch.syspath_prepend(tmp_path)
-    with pair("endless") as workers:
-        workers[0].preload("json")
-        assert poll_until(note.is_symlink, 0.05, 60)
-    assert not is_running(note.readlink())
+    with pair("noisy") as (first, _):
+        assert run(first, lambda: ("noisy" in sys.modules, len(logging.root.handlers))) == (True, 1)
+    assert capfd.readouterr().err == ""
+
+
+@forks
+@pytest.mark.parametrize(
+    ("loaded", "is_forked"), [(["tensorflow"], True), (["tensorflow", "torch"], False), (["keras"], False)]
+)
+def test_workers_are_forked_for_tensorflow_without_pytorch(loaded, is_forked, monkeypatch):
+    monkeypatch.setattr("fabric_fl.sdk.worker_trainer._LIBRARIES", dict.fromkeys(loaded, ("json",)))
+    for library in loaded:
+        monkeypatch.setitem(sys.modules, library, sys)
+    with ExitStack() as resources:
+        first, _ = (resources.enter_context(closing(worker)) for worker in start_workers(2, 1))
+        assert (run(first, os.getppid) != os.getpid()) == is_forked
+
+
+IMPORTING = """
+import sys
+from fabric_fl.sdk.workers import Worker
+
+workers = Worker.several(2, 1, ["endless"])
+workers[0].preload("json")
+sys.stdin.read()
+for worker in workers:
+    worker.close()
+"""
+
+
+@forks
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_fork_server_ends_with_its_parent_in_the_middle_of_an_import(is_killed, tmp_path):
+    (tmp_path / "endless.py").write_text("import os, time\nprint(os.getpid(), flush=True)\ntime.sleep(600)")
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen([sys.executable, "-c", IMPORTING], cwd=tmp_path, **pipes) as parent:
+        server = int(parent.stdout.readline())
+        if is_killed:
+            parent.kill()
+    assert poll_until(lambda: not is_running(server), 0.05, 60)
 
 
 PARENT = """

@@ -103,7 +103,7 @@ def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, m
             raise KeyboardInterrupt
         measured.append(run.name)
         costs = dict.fromkeys(("seconds", "processor_seconds", "megabytes"), len(measured))
-        return costs | {"other_processor_seconds": 0, "accuracy": [0.5]}
+        return costs | {"other_processor_seconds": 0, "accuracy": [len(measured) / 10]}
 
     monkeypatch.setattr(command.signal, "signal", lambda *_: None)
     monkeypatch.setattr(command, "measure", measure)
@@ -116,6 +116,7 @@ def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, m
 
     assert measured == ["fabric-fl", "steps", "masked", "interrupted", *["fabric-fl", "steps"] * 2]
     assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [1, 5, 7]
+    assert "| fabric-fl, with scores | 50.0% | 5 s (1 to 7) |" in report.write(file)
 
     monkeypatch.setattr(sys, "argv", [*arguments, "--again", "--times", "1"])
     command.main()

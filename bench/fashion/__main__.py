@@ -70,7 +70,7 @@ def _measure_and_save(run: Run, turn: int, file: Path, limit_s: float) -> None:
     conditions = run_conditions()
     measured = measure(run, os.environ.get(FLOWER), limit_s)
     accuracy, earlier = measured.pop("accuracy"), report.read(file).get(run.key, {})
-    if accuracy:  # Flower's differs from run to run.
+    if accuracy:  # It is saved for each turn, because Flower's accuracy differs from run to run.
         measured["last_accuracy"] = accuracy[-1]
     figures = {name: [*earlier.get(name, [])[:turn], value] for name, value in measured.items()}
     report.save(file, run.key, {"settings": run.settings, **conditions, **figures, "accuracy": accuracy})

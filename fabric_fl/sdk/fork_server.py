@@ -49,12 +49,12 @@ def fork_workers(
 class ForkedProcess:
     """A fork server's child, with the attributes of `multiprocessing.Process` that `Worker` needs.
 
-    Until the child exists, this object stands for the server.
+    While the server is still importing, there is no child yet. `pid` and `terminate` then refer to the server.
 
     Args:
         server: The fork server.
         reports: The pipe on which the server sends the child's process ID, and later its exit code.
-        all_reports: Those pipes of all its children. The last child to be joined also joins the server.
+        all_reports: The `reports` of all the server's children. When `join` has closed them all, it joins the server.
     """
 
     def __init__(self, server: LokyProcess, reports: Connection, all_reports: Sequence[Connection]) -> None:
@@ -110,7 +110,10 @@ def _serve_forks(
     directory: Path,
     modules: Sequence[str],
 ) -> None:
-    """Import the modules, fork a worker for each pipe, and report on them until all or the parent have ended."""
+    """Import the modules, fork a worker for each pipe, and send the parent each worker's process ID and exit code.
+
+    The server ends when all workers have ended, or when the parent has.
+    """
     worker_process.leave_terminal()
     has_imported = threading.Event()
     watcher = threading.Thread(target=_end_with_parent, args=(parent, has_imported), daemon=True)

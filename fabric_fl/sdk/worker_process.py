@@ -210,8 +210,8 @@ def _look_in(path: Sequence[str], directory: Path) -> None:
 def _schedule_as_batch() -> None:
     """On Linux, switch to the scheduling policy `SCHED_BATCH`, with the same priority.
 
-    A woken thread then does not interrupt the running one. So a `fit` on the user's own `tf.data.Dataset` less often
-    has the wait that `learning/keras/autotuning.py` describes.
+    A woken thread then does not interrupt the running one. So Keras's `fit` on the user's own `tf.data.Dataset` waits
+    less often for the autotuning thread to stop. `learning/keras/autotuning.py` explains that wait.
     """
     if sys.platform == "linux":
         with suppress(OSError):  # A container may forbid it.

@@ -29,7 +29,7 @@ _STAYING = ("module", "together")
 def start_workers(count: int, threads: int) -> list[Worker]:
     """Start workers that import the libraries that this process has imported, as training will probably need them."""
     loaded = [library for library in _LIBRARIES if library in sys.modules]
-    # TensorFlow may import Keras, which on PyTorch opens the GPU. A fork could not use it then.
+    # TensorFlow may import Keras 3, whose PyTorch backend initialises CUDA. Forks could then not use the GPU.
     can_share = "tensorflow" in loaded and "torch" not in loaded
     workers = Worker.several(count, threads, _LIBRARIES["tensorflow"] if can_share else ())
     for worker in workers:
@@ -114,7 +114,7 @@ class _Copy:
             take_turns()
 
     def run(self, factories: Collection[str], method: str, arguments: Sequence[Any], keywords: dict[str, Any]) -> Any:
-        turn_off_autotuning()  # The user's code may have imported Keras in the last call.
+        turn_off_autotuning()  # Before each call, because the user's code can import Keras at any time.
         with allowing(*factories):
             return getattr(self._trainer, method)(*arguments, **keywords)
 

@@ -5,7 +5,7 @@ the workers or their fork server, so the user's program is not imported again. c
 and notebooks.
 
 A pool would not do, because its calls may go to any process, and it replaces processes that grow. Pickles pass only
-through private pipes between a process and its own children. Large arrays are read while they are sent, so no other
+through private pipes between a process and its own workers. Large arrays are read while they are sent, so no other
 thread may change them during a call.
 """
 
@@ -79,7 +79,11 @@ class Worker:
 
     @classmethod
     def several(cls, count: int, threads: int, shared: Sequence[str] = ()) -> list[Worker]:
-        """Start `count` workers. On Linux, they are forks of one process that has preloaded the modules `shared`."""
+        """Start `count` workers, each with so many threads.
+
+        On Linux, two or more workers import the modules `shared` only once, as forks of a process that has them.
+        Otherwise `shared` is ignored.
+        """
         if count > 1 and shared and sys.platform == "linux":
             return [cls(threads, forked) for forked in fork_workers(count, shared, _environment(threads))]
         return [cls(threads) for _ in range(count)]
@@ -142,7 +146,8 @@ class Worker:
         if self._is_running:
             self._is_running = False
             self._process.terminate()  # A process that is still starting has no group yet.
-            if isinstance(self._process, LokyProcess):  # The ID of a dead fork may belong to another process by now.
+            # The fork server kills a fork's group. If the fork died long ago, its ID may be another process's by now.
+            if isinstance(self._process, LokyProcess):
                 worker_process.kill_group(self._process.pid)
             self._process.join()
 

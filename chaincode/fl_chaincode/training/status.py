@@ -35,7 +35,7 @@ CREATED = "created"
 
 
 class CommonStatus(NamedTuple):
-    """What a task's status is for every caller: the answer without `actions`, and the records that decide those."""
+    """The part of a task's status that is the same for every caller, and the snapshot from which `actions` follow."""
 
     answer: TaskStatus
     snapshot: TaskSnapshot

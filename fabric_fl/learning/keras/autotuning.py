@@ -1,8 +1,9 @@
 """Turn off tf.data's autotuning for the datasets that Keras makes of arrays, because it delays the end of `fit`.
 
 At its end, `fit` wakes the autotuning thread and waits for it to stop. If all cores are busy, that thread can run
-before its stop flag is set. It then goes back to sleep, for up to as long as `fit` has taken. Such a dataset only picks
-rows from arrays, so there is nothing to tune, and its batches stay the same. `evaluate` and `predict` use it, too.
+before its stop flag is set. It then goes back to sleep, for up to as long as `fit` has taken. These datasets only pick
+rows from arrays, so there is nothing to tune, and their batches stay the same. The change also applies to `evaluate`
+and `predict`.
 """
 
 from __future__ import annotations

@@ -29,13 +29,13 @@ def with_faster_convolutions(model: Any) -> Callable[..., Any]:
     """
     if type(model) is not tensorflow().keras.Sequential or any(layer.activity_regularizer for layer in model.layers):
         return model  # type: ignore[no-any-return]
-    steps, remaining, surplus = [], list(model.layers), 0  # `surplus` counts the channels that were added last.
+    steps, remaining, surplus = [], list(model.layers), 0  # `surplus`: the last convolution's added channels
     while remaining:
         step = layer = remaining.pop(0)
         if _is_plain_convolution(layer):
             is_monotonic = layer.activation in map(tensorflow().keras.activations.get, _MONOTONIC)
             added = _channels_to_add(layer, remaining) if is_monotonic else 0
-            pooling = remaining.pop(0) if is_monotonic and remaining and _shrinks_by_maximum(remaining[0]) else None
+            pooling = remaining.pop(0) if is_monotonic and remaining and _is_strided_max_pooling(remaining[0]) else None
             if surplus or added or pooling is not None:
                 step, surplus = partial(_convolve, layer, pooling, surplus, added), added
         steps.append(step)
@@ -54,7 +54,7 @@ def _channels_to_add(layer: Any, following: Sequence[Any]) -> int:
     return count if count <= _MOST_ADDED and _is_plain_convolution(consumer) else 0
 
 
-def _shrinks_by_maximum(layer: Any) -> bool:
+def _is_strided_max_pooling(layer: Any) -> bool:
     return type(layer) is tensorflow().keras.layers.MaxPooling2D and _is_pooling(layer) and prod(layer.strides) > 1
 
 

@@ -63,6 +63,19 @@ def once_committed(ledger: FLLedger, j: int) -> None:
     wait_for(lambda: ledger.latest_model(TASK).j >= j, 60)
 
 
+class _Stop(threading.Event):
+    """A stop event that sets itself if a condition holds when a job checks it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.condition: Callable[[], bool] = lambda: False
+
+    def is_set(self) -> bool:
+        if self.condition():
+            self.set()
+        return super().is_set()
+
+
 class Consortium:
     """The organisations, and the threads in which they take part.
 
@@ -83,7 +96,7 @@ class Consortium:
         self.models: dict[str, CommittedModel] = {}
         self.failures: dict[str, BaseException] = {}
         self.tolerated = False  # whether the others go on when one fails
-        self._stop = threading.Event()
+        self._stop = _Stop()
 
     def create_task(self, **changes: Any) -> None:
         """Register everybody, issue the budget and create the task."""
@@ -144,14 +157,19 @@ class Consortium:
         participants: Sequence[Participant] | None = None,
         *,
         until: Callable[[], bool] = lambda: False,
+        stop_when: Callable[[], bool] = lambda: False,
         seconds: float = 240,
     ) -> None:
         """Let them take part until the task has ended for each of them, or something has come about.
+
+        `until` is polled, and the jobs can finish whole rounds between two polls. To stop them in the middle of a task,
+        use `stop_when`, which each job checks before its next steps.
 
         Raises:
             AssertionError: one failed, or did not end in time.
         """
         self._stop.clear()
+        self._stop.condition = stop_when
         chosen = (
             participants
             if participants is not None

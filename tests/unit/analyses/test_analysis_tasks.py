@@ -67,7 +67,7 @@ def test_analysis_continues_with_its_original_records_after_the_table_changes(st
     release = study("{kind: logistic, columns: [fin, age, prio]}")
     release.create()
     ledger = release.consortium.ledgers["Org1MSP"]
-    release.run(until=lambda: ledger.latest_model("release").j >= 2)
+    release.run(stop_when=lambda: ledger.latest_model("release").j >= 2)
     changed = pd.read_csv(release.files[1])
     changed.loc[3, "age"] += 1
     changed.to_csv(release.files[1], index=False)

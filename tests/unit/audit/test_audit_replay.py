@@ -315,7 +315,7 @@ def test_escrow_of_a_running_task_must_equal_the_unpaid_budget(tmp_path: Path, w
     consortium.create_task(rounds=9, k=3, min_updates=3, patience_s=60)
     consortium.tolerated = True  # who ends at once may wait for a model that the others end before publishing
     ledger = consortium.ledgers["Org1MSP"]
-    consortium.run(until=lambda: len(settled(ledger)) >= 2)
+    consortium.run(stop_when=lambda: len(settled(ledger)) >= 2)
     assert ledger.status(TASK).head.status == "running"
     assert all(round_.identical for round_ in replayed(consortium, ledger, tmp_path / "audit"))
     lying = Doctored(ledger, escrow=lambda record: record | {"amount": record["amount"] - 1})

@@ -44,7 +44,8 @@ def newest(consortium):
     """
     consortium.create_task(k=3, min_updates=3, rounds=9, patience_s=3600)
     ledger = consortium.ledgers["Org1MSP"]
-    consortium.run(until=lambda: ledger.latest_model(TASK).j == 2)
+    consortium.run(stop_when=lambda: ledger.latest_model(TASK).j >= 2)
+    assert ledger.latest_model(TASK).j == 2
     return lambda: ledger.latest_model(TASK)
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import multiprocessing
 import os
+import select
 import signal
 import sys
 import threading
@@ -43,7 +44,7 @@ def fork_workers(
     server.start()
     for end in (*their_pipes, *their_reports):
         end.close()
-    return [(pipe, ForkedProcess(server, own, reports)) for pipe, own in zip(pipes, reports, strict=True)]
+    return [(pipe, ForkedProcess(server, pipe, own, reports)) for pipe, own in zip(pipes, reports, strict=True)]
 
 
 class ForkedProcess:
@@ -53,12 +54,15 @@ class ForkedProcess:
 
     Args:
         server: The fork server.
+        pipe: The pipe to the child. It is only checked for whether the child has closed it.
         reports: The pipe on which the server sends the child's process ID, and later its exit code.
         all_reports: The `reports` of all the server's children. When `join` has closed them all, it joins the server.
     """
 
-    def __init__(self, server: LokyProcess, reports: Connection, all_reports: Sequence[Connection]) -> None:
-        self._server, self._reports, self._all_reports = server, reports, all_reports
+    def __init__(
+        self, server: LokyProcess, pipe: Connection, reports: Connection, all_reports: Sequence[Connection]
+    ) -> None:
+        self._server, self._pipe, self._reports, self._all_reports = server, pipe, reports, all_reports
         self._lock = threading.Lock()
         self._pid: int | None = None
         self._exitcode: int | None = None
@@ -80,10 +84,12 @@ class ForkedProcess:
         return self.exitcode is None
 
     def terminate(self) -> None:
-        """Kill the process, unless it has ended. The server then kills that process's children."""
+        """Kill the process and its children, unless it has ended."""
         if self.is_alive():
+            pid = self.pid
             with suppress(ProcessLookupError):
-                os.kill(self.pid, signal.SIGKILL)
+                os.kill(pid, signal.SIGKILL)  # A process that is still starting has no group yet.
+            worker_process.kill_group(pid)
 
     def join(self) -> None:
         """Wait until the process has ended."""
@@ -97,9 +103,17 @@ class ForkedProcess:
             try:
                 while self._exitcode is None and self._reports.poll(timeout):
                     self._pid, self._exitcode = self._reports.recv()
-            except EOFError:  # The server has died, and its children end with it.
+            except EOFError:  # The server has died. A child in a long native call would not notice that.
+                if self._pid is not None and _is_connected(self._pipe):  # Otherwise its ID may have been reused.
+                    worker_process.kill_group(self._pid)
                 self._server.join()
                 self._exitcode = self._server.exitcode or -signal.SIGKILL
+
+
+def _is_connected(pipe: Connection) -> bool:
+    poller = select.poll()
+    poller.register(pipe, select.POLLHUP)
+    return not poller.poll(0)
 
 
 def _serve_forks(

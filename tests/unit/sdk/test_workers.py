@@ -1,5 +1,6 @@
 """A call in a worker process behaves like a local one, and the worker never outlives its parent."""
 
+import ctypes
 import functools
 import logging
 import multiprocessing
@@ -264,6 +265,20 @@ def test_the_death_of_the_fork_server_is_reported_and_its_workers_are_replaced()
 
 
 @forks
+def test_a_fork_that_holds_the_interpreter_lock_ends_when_the_fork_server_dies():
+    def kill_and_hold():
+        library = ctypes.PyDLL(None)  # Its calls keep the lock, so the worker's own watcher cannot run.
+        library.kill(os.getppid(), signal.SIGKILL)
+        library.sleep(60)
+
+    with pair("json") as (first, _):
+        pid = run(first, os.getpid)
+        with pytest.raises(WorkerError):
+            run(first, kill_and_hold)
+    assert poll_until(lambda: not is_running(pid), 0.05, 30)
+
+
+@forks
 def test_the_shared_import_shows_nothing_and_adds_no_handler(tmp_path, monkeypatch, capfd):
     (tmp_path / "noisy.py").write_text("import logging, warnings\nlogging.error('old')\nwarnings.warn('old')")
     monkeypatch.syspath_prepend(tmp_path)
@@ -285,6 +300,13 @@ def test_workers_are_forked_for_tensorflow_without_pytorch(loaded, is_forked, mo
         assert (run(first, os.getppid) != os.getpid()) == is_forked
 
 
+ENDLESS = """
+import os, subprocess
+
+child = subprocess.Popen(["sleep", "120"])
+print(os.getpid(), child.pid, flush=True)
+child.wait()
+"""
 IMPORTING = """
 import sys
 from fabric_fl.sdk.workers import Worker
@@ -300,13 +322,13 @@ for worker in workers:
 @forks
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_fork_server_ends_with_its_parent_in_the_middle_of_an_import(is_killed, tmp_path):
-    (tmp_path / "endless.py").write_text("import os, time\nprint(os.getpid(), flush=True)\ntime.sleep(600)")
+    (tmp_path / "endless.py").write_text(ENDLESS)
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with subprocess.Popen([sys.executable, "-c", IMPORTING], cwd=tmp_path, **pipes) as parent:
-        server = int(parent.stdout.readline())
+        server, child = map(int, parent.stdout.readline().split())
         if is_killed:
             parent.kill()
-    assert poll_until(lambda: not is_running(server), 0.05, 60)
+    assert poll_until(lambda: not is_running(server) and not is_running(child), 0.05, 60)
 
 
 PARENT = """

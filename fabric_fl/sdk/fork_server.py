@@ -33,7 +33,8 @@ def fork_workers(
 
     Args:
         count: The number of workers.
-        modules: What the server imports, as in `Worker.preload`. That must neither start threads nor open a GPU.
+        modules: What the server imports, as in `Worker.preload`. That must neither start threads or processes
+            nor open a GPU.
         environment: The environment variables of the server and its workers.
     """
     pipes, their_pipes = zip(*(multiprocessing.Pipe() for _ in range(count)), strict=True)

@@ -8,8 +8,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytest
-from organisations import ORGANISATIONS, TASK, Consortium
+from organisations import ORGANISATIONS, TASK, Consortium, patients
 from test_masked_participation import MASKED, AwayError, gone_after_joining
 
 from fabric_fl.audit import replay_task
@@ -17,7 +18,7 @@ from fabric_fl.audit.budgets import check_budgets
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.preconditions import _require_noise
-from fabric_fl.learning import ModelError
+from fabric_fl.learning import ModelError, NumpyTrainer
 from fabric_fl.ledger.budgets import spent_of
 from fabric_fl.reporting.budgets import meaning, privacy_sentences
 from fabric_fl.tasks.dp_calibration import calibrate_noise, read_privacy, require_no_task_without_noise
@@ -170,6 +171,15 @@ def test_audit_recomputes_the_spent_budget_from_the_updates(declared: Consortium
     assert (finding.organisation, "its updates have cost 74396787" in finding.message) == ("Org2MSP", True)
 
 
+@pytest.fixture
+def contradictory_holdout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Hold out each record with both labels. Otherwise one in 500 models of pure noise would beat the guess."""
+    x, y = patients(100)
+    holdout = np.concatenate([x, x]), np.concatenate([y, 1 - y])
+    monkeypatch.setattr("organisations.trainer", lambda index: NumpyTrainer(patients(index), holdout=holdout))
+
+
+@pytest.mark.usefixtures("contradictory_holdout")
 def test_noise_trial_stops_a_useless_task_before_any_budget_is_spent(declared: Consortium) -> None:
     declared.create_task(**NOISY | {"rounds": 2, "start": "joined", "privacy": NOISE | {"noise": "99999"}})
     ledger = declared.ledgers["Org1MSP"]
@@ -180,6 +190,7 @@ def test_noise_trial_stops_a_useless_task_before_any_budget_is_spent(declared: C
     assert {spent_of(ledger.budget(msp_id, "credit")) for msp_id in ORGANISATIONS} == {"0.00"}
 
 
+@pytest.mark.usefixtures("contradictory_holdout")
 def test_two_useless_models_pause_the_task_until_the_creator_accepts(
     declared: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -201,7 +201,7 @@ def _duration(seconds: Sequence[float]) -> str:
 
 
 def _last_accuracy(record: Mapping[str, Any]) -> float:
-    """Return the accuracy of a benchmark run's last model: the median of all its measurements that are saved."""
+    """Return the accuracy of a benchmark run's last model, or the median if the run was repeated."""
     return float(median(record.get("last_accuracy", record["accuracy"][-1:])))
 
 

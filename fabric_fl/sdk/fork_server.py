@@ -1,7 +1,8 @@
 """Start several workers as forks of one process that has imported a library, so that it is loaded only once.
 
 The user's process cannot be forked, because TensorFlow has usually started its threads there. The fork server of
-`multiprocessing` would import the user's program, could not be given an environment, and would outlive the network.
+`multiprocessing` would import the user's program, could not be given environment variables, and would keep running
+after the local network has been closed.
 """
 
 from __future__ import annotations
@@ -33,8 +34,8 @@ def fork_workers(
 
     Args:
         count: The number of workers.
-        modules: What the server imports, as in `Worker.preload`. That must neither start threads or processes
-            nor open a GPU.
+        modules: What the server imports, as in `Worker.preload`. The import must not start a thread or a process,
+            or open a GPU.
         environment: The environment variables of the server and its workers.
     """
     pipes, their_pipes = zip(*(multiprocessing.Pipe() for _ in range(count)), strict=True)
@@ -55,7 +56,7 @@ class ForkedProcess:
 
     Args:
         server: The fork server.
-        pipe: The pipe to the child. It is only checked for whether the child has closed it.
+        pipe: The pipe to the child. If the server has died, an open pipe shows that the child still runs.
         reports: The pipe on which the server sends the child's process ID, and later its exit code.
         all_reports: The `reports` of all the server's children. When `join` has closed them all, it joins the server.
     """
@@ -105,7 +106,7 @@ class ForkedProcess:
                 while self._exitcode is None and self._reports.poll(timeout):
                     self._pid, self._exitcode = self._reports.recv()
             except EOFError:  # The server has died. A child in a long native call would not notice that.
-                if self._pid is not None and _is_connected(self._pipe):  # Otherwise its ID may have been reused.
+                if self._pid is not None and _is_connected(self._pipe):  # A dead child's ID may have been reused.
                     worker_process.kill_group(self._pid)
                 self._server.join()
                 self._exitcode = self._server.exitcode or -signal.SIGKILL

@@ -27,7 +27,7 @@ _STAYING = ("module", "together")
 
 
 def start_workers(count: int, threads: int) -> list[Worker]:
-    """Start workers that import the libraries that this process has imported, as training will probably need them."""
+    """Start workers and let them import the training libraries that this process has already imported."""
     loaded = [library for library in _LIBRARIES if library in sys.modules]
     # TensorFlow may import Keras 3, whose PyTorch backend initialises CUDA. Forks could then not use the GPU.
     can_share = "tensorflow" in loaded and "torch" not in loaded

@@ -79,7 +79,7 @@ class Worker:
 
     @classmethod
     def several(cls, count: int, threads: int, shared: Sequence[str] = ()) -> list[Worker]:
-        """Start `count` workers, each with `threads` threads for each numerical library.
+        """Start `count` workers. `threads` has the same meaning as for a single worker.
 
         On Linux, two or more workers import the modules `shared` only once, as forks of a process that has them.
         Otherwise `shared` is ignored.
@@ -146,7 +146,8 @@ class Worker:
         if self._is_running:
             self._is_running = False
             self._process.terminate()  # A process that is still starting has no group yet.
-            # A dead fork's group is killed by the fork server, because its ID may be another process's by now.
+            # A running fork's children were killed by `terminate`, and a dead fork's by the fork server. They are not
+            # killed again here, because another process may have the dead fork's ID by now.
             if isinstance(self._process, LokyProcess):
                 worker_process.kill_group(self._process.pid)
             self._process.join()

@@ -173,7 +173,10 @@ def test_audit_recomputes_the_spent_budget_from_the_updates(declared: Consortium
 
 @pytest.fixture
 def contradictory_holdout(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hold out each record with both labels. Otherwise one in 500 models of pure noise would beat the guess."""
+    """Put each record into the holdout with both labels, so that no model can beat a constant prediction.
+
+    The privacy noise cannot be seeded, and on a normal holdout about one in 500 models of pure noise wins by chance.
+    """
     x, y = patients(100)
     holdout = np.concatenate([x, x]), np.concatenate([y, 1 - y])
     monkeypatch.setattr("organisations.trainer", lambda index: NumpyTrainer(patients(index), holdout=holdout))

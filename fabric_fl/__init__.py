@@ -28,7 +28,7 @@ __all__ = [
     "local_network",
     "weights_of",
 ]
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 import_aliases.install(MOVED)
 __getattr__ = loader(

@@ -35,7 +35,7 @@ spec:
       initContainers:
         # The participant writes to its organisation's folder, but a Secret is read-only.
         - name: folder
-          image: &image fabric-fl:0.4.0
+          image: &image fabric-fl:0.5.0
           command: ["/bin/sh", "-c", "mkdir -p /state/organisation && ln -sf /organisation/* /state/organisation"]
           resources: &resources
             requests: {cpu: "1", memory: 2Gi}

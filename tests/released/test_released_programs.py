@@ -163,7 +163,7 @@ def test_the_compatibility_check_detects_breaking_changes():
 
 
 def test_changed_rules_have_a_later_release_than_the_last_released_ones():
-    released, digest = (0, 3, 0), "15550f94520454570f4840430d519188cb7107ef83afeb5be66336b775002d72"
+    released, digest = (0, 4, 0), "c16b45ee0b343d8fc98b553d3c5e1197b4b108331ba54f29c0673b6614371b75"
     now, package = (tuple(map(int, text.split("."))) for text in (RELEASE, importlib.metadata.version("fabric-fl")))
 
     assert released <= now <= package

@@ -22,7 +22,7 @@ def release_of(version: str) -> tuple[int, ...]:
 
 
 def described(version: str) -> str:
-    """Return the version of a chaincode definition as people read it, such as "0.4.0 (15550f94)"."""
+    """Return the version of a chaincode definition as people read it, such as "0.5.0 (15550f94)"."""
     match = release.VERSION.fullmatch(version)
     if match is None:
         return "0.3.0 or earlier" if version == VERSION else version

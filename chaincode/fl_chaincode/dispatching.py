@@ -9,6 +9,7 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.codec import to_jsonable
 from fl_chaincode.errors import FLError
 from fl_chaincode.function_spec import Query, Write
+from fl_chaincode.levels import NEWEST_LEVEL
 from fl_chaincode.records import Participant, Task
 from fl_chaincode.routes import FUNCTIONS
 from fl_chaincode.state import Reader, State, Writer
@@ -23,7 +24,13 @@ class Outcome:
 
 
 def dispatch(
-    state: State, caller: Caller, function: str, arguments: Sequence[str], consortium: Sequence[str] = ()
+    state: State,
+    caller: Caller,
+    function: str,
+    arguments: Sequence[str],
+    consortium: Sequence[str] = (),
+    *,
+    level: int = NEWEST_LEVEL,
 ) -> Outcome:
     """Run one contract call against the world state: decode its arguments, check access and execute it.
 
@@ -35,6 +42,7 @@ def dispatch(
         function: contract and function, as in ``rounds:Read``.
         arguments: the rest of the call's arguments.
         consortium: the MSP IDs in the environment variable FL_CONSORTIUM, which consortium:Init writes to the ledger.
+        level: the level of the rules. Only an audit names an earlier one, for a transaction of that time.
 
     Raises:
         FLError: if the call is rejected; any writes to the state must then be discarded.
@@ -46,7 +54,7 @@ def dispatch(
     if isinstance(entry, Query):
         caller_argument = (caller,) if entry.caller else ()
         return Outcome(canonical.encode(to_jsonable(entry.rule(Reader(state), *caller_argument, *decoded.values()))))
-    writer = Writer(state)
+    writer = Writer(state, level)
     _check_certificate(caller, entry)
     if entry.prefetch is not None:
         participant = Participant.key_of(caller.msp_id)

@@ -11,6 +11,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from typing import NamedTuple, Protocol, TypeVar
 
 from fl_chaincode.codec import Record
+from fl_chaincode.levels import NEWEST_LEVEL, level_key
 
 R = TypeVar("R", bound=Record)
 
@@ -115,9 +116,20 @@ def key_range(kind: type[Record], *key_prefix: str | int) -> tuple[str, str]:
 class Writer(KeyReader):
     """The state of a writing function: records by key, puts and deletes, but no range scans."""
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, level: int = NEWEST_LEVEL) -> None:
         super().__init__(state)
+        self._level = level
         self.written = False
+
+    def has_level(self, level: int) -> bool:
+        """Return whether the corrections of this level apply. They do, unless an audit executes an older transaction.
+
+        The question costs a request to the peer, so ask it last, when the old and the corrected rule differ.
+        """
+        if level > self._level:
+            return False
+        self.prefetch([level_key(level)])
+        return True
 
     def put(self, record: Record) -> None:
         """Encode a record and write it to the world state under its key."""

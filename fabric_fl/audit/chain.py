@@ -17,9 +17,10 @@ from fabric_protos.common import common_pb2
 from fabric_protos.peer import transaction_pb2
 
 from fabric_fl.audit.changes import changed_records
-from fabric_fl.audit.finding import Finding
+from fabric_fl.audit.finding import NEWER_RULES, Finding
 from fabric_fl.audit.rebuilt_state import SnapshotState
-from fabric_fl.audit.reexecute import describe_deviation
+from fabric_fl.audit.reexecute import describe_deviation, endorsed_level
+from fl_chaincode.levels import NEWEST_LEVEL
 from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
 from hlf.channel.configvalidator import ConfigUpdateRefused, check_update, is_configuration
 from hlf.channel.policies import SignedData
@@ -86,6 +87,7 @@ class Chain:
         self._channel = channel
         self._chaincode = chaincode
         self._last_config = 0
+        self._level = 0  # of the contract's rules. It never falls, so endorsers cannot return to older rules.
 
     def close(self) -> None:
         """Close the ledger database that was rebuilt from the blocks."""
@@ -163,7 +165,7 @@ class Chain:
         """Add to `changes` the records that these transactions of the next block write wrongly."""
         for envelope in envelopes:
             with self.ledger.snapshot() as snapshot:
-                self.changes += changed_records(SnapshotState(snapshot, self._chaincode), envelope)
+                self.changes += changed_records(SnapshotState(snapshot, self._chaincode), envelope, self._level)
 
     def _validation_codes(self, block: common_pb2.Block, recorded: bytes) -> list[int]:
         """Return each transaction's validation code, keeping the recorded one if only a peer can check endorsements."""
@@ -226,16 +228,22 @@ class Chain:
                 for finding in self._check_certificates(envelope, _envelope_timestamp(data), place):
                     yield index, finding
                 call = unpack_transaction(envelope.payload.data)
-                action = call.chaincode_action
-                message = describe_deviation(
-                    SnapshotState(snapshot, self._chaincode),
-                    action.chaincode_id.name,
-                    envelope.signature_header.creator,
-                    call.spec.input.args,
-                    TxRWSet.parse(action.results),
-                )
-                if message:
+                invoked, args = call.chaincode_action.chaincode_id.name, call.spec.input.args
+                rwset = TxRWSet.parse(call.chaincode_action.results)
+                self._raise_level(endorsed_level(self._chaincode, invoked, args, rwset), place)
+                state, creator = SnapshotState(snapshot, self._chaincode), envelope.signature_header.creator
+                if message := describe_deviation(state, invoked, creator, args, rwset, self._level):
                     yield index, Finding("contract", _creator_msp_id(data), message, place)
+
+    def _raise_level(self, level: int, place: str) -> None:
+        """Apply a level of the rules from now on, if it is higher; raise `ChainBroken` if this release lacks it."""
+        if level > NEWEST_LEVEL:
+            message = (
+                f"it was endorsed under level {level} of the contract's rules, but this release knows them only up to "
+                f"level {NEWEST_LEVEL}. Upgrade fabric-fl, and verify the export again"
+            )
+            raise ChainBroken(Finding(NEWER_RULES, None, message, place))
+        self._level = max(self._level, level)
 
     def _check_certificates(
         self, envelope: UnpackedEnvelope, moment: datetime.datetime | None, place: str

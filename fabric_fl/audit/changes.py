@@ -24,12 +24,13 @@ CHANGED = "changed"
 _MAX_VALUE_LENGTH = 80  # characters; enough for a digest
 
 
-def changed_records(state: SnapshotState, envelope: bytes) -> list[Finding]:
+def changed_records(state: SnapshotState, envelope: bytes, level: int) -> list[Finding]:
     """Return a finding for each record that a transaction writes with another value than the contract computes.
 
     Args:
         state: The contract's state before the transaction's block.
         envelope: The transaction, which may be malformed.
+        level: The highest level of the rules that earlier transactions have shown.
     """
     try:
         unpacked = unpack_envelope(envelope)
@@ -37,7 +38,7 @@ def changed_records(state: SnapshotState, envelope: bytes) -> list[Finding]:
         invoked, rwset = call.chaincode_action.chaincode_id.name, TxRWSet.parse(call.chaincode_action.results)
     except MalformedMessage:
         return []
-    describe_deviation(state, invoked, unpacked.signature_header.creator, call.spec.input.args, rwset)
+    describe_deviation(state, invoked, unpacked.signature_header.creator, call.spec.input.args, rwset, level)
     written = written_values(rwset, state.chaincode)
     round_ = next(filter(None, map(_round_of, state.writes)), "")
     return [

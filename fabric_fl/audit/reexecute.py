@@ -14,7 +14,8 @@ from fabric_fl.audit.rebuilt_state import SnapshotState
 from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.function_spec import Query
+from fl_chaincode.function_spec import Query, Write
+from fl_chaincode.levels import signed_level
 from fl_chaincode.records import Consortium
 from fl_chaincode.routes import FUNCTIONS
 from hlf.ledger.rwset import NsRWSet, TxRWSet, is_delete
@@ -22,8 +23,17 @@ from hlf.ledger.rwset import NsRWSet, TxRWSet, is_delete
 _log = logging.getLogger(__name__)
 
 
+def endorsed_level(chaincode: str, invoked: str, args: Sequence[bytes], rwset: TxRWSet) -> int:
+    """Return the level of the contract's rules that a transaction's endorsers have signed; 0 if it shows none."""
+    function = args[0].decode(errors="replace") if args else ""
+    # A query reads any key that its caller names, so a single member could make it show any level.
+    if invoked != chaincode or not (isinstance(FUNCTIONS.get(function), Write) or written_values(rwset, chaincode)):
+        return 0
+    return signed_level(read.key for part in rwset.namespaces if part.namespace == chaincode for read in part.kv.reads)
+
+
 def describe_deviation(
-    state: SnapshotState, invoked: str, creator: bytes, args: Sequence[bytes], rwset: TxRWSet
+    state: SnapshotState, invoked: str, creator: bytes, args: Sequence[bytes], rwset: TxRWSet, level: int = 0
 ) -> str | None:
     """Return a description of how a transaction's read/write set deviates from the contract, or None if it does not.
 
@@ -33,6 +43,7 @@ def describe_deviation(
         creator: Serialised identity of the caller.
         args: Function name and arguments of the call.
         rwset: Read/write set that the endorsers signed.
+        level: The highest level of the rules that earlier transactions have shown. Endorsers cannot go below it.
     """
     own = [part for part in rwset.namespaces if part.namespace == state.chaincode]
     if invoked != state.chaincode:
@@ -43,7 +54,8 @@ def describe_deviation(
         return f"the contract was called, and {', '.join(elsewhere)} was written, which it never writes"
     if any(part.writes_metadata or part.collections for part in own):
         return "the contract was called, and wrote metadata or private data, which it never writes"
-    return _compare_execution(state, creator, args, own, written_values(rwset, state.chaincode))
+    level = max(level, endorsed_level(state.chaincode, invoked, args, rwset))
+    return _compare_execution(state, creator, args, own, written_values(rwset, state.chaincode), level)
 
 
 def written_values(rwset: TxRWSet, chaincode: str) -> dict[str, bytes | None]:
@@ -58,6 +70,7 @@ def _compare_execution(
     args: Sequence[bytes],
     parts: Sequence[NsRWSet],
     signed: Mapping[str, bytes | None],
+    level: int,
 ) -> str | None:
     """Re-execute a contract call, and describe how the endorsed read/write set differs; None if it does not."""
     function = "a call that is not text"
@@ -69,7 +82,7 @@ def _compare_execution(
         # The operators' configured member lists are not on the ledger, so use the one that all endorsers signed.
         own = signed.get(Consortium.key_of()) if function == "consortium:Init" else None
         consortium = Consortium.decode(own).organisations if own else ()
-        dispatch(state, Caller.from_creator(creator), function, arguments, consortium)
+        dispatch(state, Caller.from_creator(creator), function, arguments, consortium, level=level)
     except (FLError, ValueError) as refusal:
         return f"the contract refuses {function}: {refusal}" if signed else None
     except Exception as crash:  # noqa: BLE001 -- forged records can cause any error

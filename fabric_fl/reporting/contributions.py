@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, in_words
 from fabric_fl.reporting.masking_notice import scored_groups
-from fabric_fl.reporting.round_scores import scores_of_round
+from fabric_fl.reporting.round_scores import is_compared_with_itself, scores_of_round
 from fabric_fl.reporting.validators import DRAWN
 from fl_chaincode.incentives.standing_rule import AVERAGE, MIN_SCORERS
 from fl_chaincode.records import Settlement, Task
@@ -190,8 +190,9 @@ def _grades(task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[s
     for settlement in settlements:
         # If no validator has held-out records, all scores are 0 and all contributions average. That is not a rating.
         is_scored = any(settlement.scores.values()) or set((settlement.grades or {}).values()) - {AVERAGE}
+        is_rated = is_scored and not is_compared_with_itself(task, settlement)
         for msp_id, work in scores_of_round(task, settlement).items():
-            if work.grade is not None and (msp_id in grades or (is_scored and work.mark is not None)):
+            if work.grade is not None and (msp_id in grades or (is_rated and work.mark is not None)):
                 grades[msp_id] = work.grade
         yield grades
 
@@ -230,7 +231,8 @@ def _why_unscored(task: Task, *, has_settled: bool) -> str:
     groups = scored_groups(task)
     if not groups:
         return "There are no contribution scores: updates are masked in one group, so all trainers are paid equally."
-    if task.scoring.is_cumulative and all(len(set(task.validators) - set(group)) < MIN_SCORERS for group in groups):
+    scorable = sum(len(set(task.validators) - set(group)) >= MIN_SCORERS for group in groups)
+    if task.scoring.is_cumulative and scorable < min(2, len(groups)):
         return "There are no contribution scores: an update needs two other validators, and this task has too few."
     if not has_settled:
         return "There are no contribution scores yet, because no round has been settled."

@@ -44,5 +44,14 @@ def scores_of_round(task: Task, settlement: Settlement) -> dict[str, RoundScore]
     return scores
 
 
+def is_compared_with_itself(task: Task, settlement: Settlement) -> bool:
+    """Return whether a round had several updates, or masked groups, of which only one had enough scorers.
+
+    That one is then the round's typical update, and counts as average whatever it did.
+    """
+    scored = scores_of_round(task, settlement)
+    return len(settlement.scores) > 1 and sum(scored[unit].mark is not None for unit in settlement.scores) == 1
+
+
 Worth = RoundScore
 """The earlier name, which released programs use."""

@@ -1,4 +1,4 @@
-"""Name the organisations that earn far less than the others, or whose updates were useless, and say why.
+"""Name the organisations that earn far less than the others, or whose updates were useless, and say what was measured.
 
 Reasons come from the accounts (`Merit`) that set the payments, so that no sentence contradicts these. A contribution
 (1 is average) covers the whole task, so it can stay near 1 while an organisation sends nothing useful. Such rounds are
@@ -16,9 +16,10 @@ from typing import TYPE_CHECKING
 
 from fabric_fl._text import count_of
 from fabric_fl.aggregation.millionths import unrelated_key
-from fabric_fl.ledger.display_names import all_of, listed
+from fabric_fl.ledger.display_names import all_of, in_words, listed
 from fabric_fl.reporting.contributions import contributions, relative
 from fabric_fl.reporting.masking_notice import scored_groups
+from fabric_fl.reporting.round_scores import scores_of_round
 from fl_chaincode.incentives import merit_rule
 from fl_chaincode.incentives.settlement import complete_openings
 from fl_chaincode.incentives.standing_rule import MIN_SCORERS, Units
@@ -46,9 +47,19 @@ An update that does not help at all is then still rated 0.75 of the typical one.
 _STRIKES = 3
 """An unrelated update adds a strike, and any other removes one. A member is named once it has had `_STRIKES`."""
 
+_FEWEST_ROUNDS = 3
+"""Updates without anything new, and scores that have stopped coming, are reported after this many rounds."""
+
 _NEAR_AVERAGE = 0.2
 _LOW = 0.4
 """A member is named if its contribution is below this, now or on average over its rounds."""
+
+_RECOVERY = 0.25
+"""A member is also named if its contribution is this far above its average, because its payment then seems too low."""
+
+_HARM_CAVEAT = "Wrong labels look harmful, but so can correct records that are unusual."
+_REPETITION_CAVEAT = "Honest training can keep its direction like this; sending earlier updates again looks the same."
+_UNRELATED_CAVEAT = "Noise looks unrelated, but so can honest training, above all on new records in every round."
 
 INDISTINCT = "The scorers could not tell the members apart: they disagree too much, so every contribution is near 1."
 UNCOMPARED = "The scorers could not tell the members apart: each round had only one update, which counts as average."
@@ -61,8 +72,9 @@ class IdleRounds:
     Attributes:
         scored: Rounds in which at least two other validators scored the update.
         zero: Rounds in which the update had no effect on the loss.
-        copies: Rounds in which the update only repeated earlier ones that all members could read, while the round's
-            typical update did not. It must have lowered the loss of two validators or more.
+        copies: Rounds in which the update lowered the loss of two validators or more, but unlike the typical update
+            only in the direction of the last round's updates, its sender's included. Copies do that, and so does
+            honest training that keeps its direction. It is 0 unless there were at least three such rounds.
         harmful: Rounds in which the update's score was negative. It is 0 unless the total of all rounds is negative
             too, and either the contribution is low or the harm was too clear to be chance.
         unrelated: Further rounds in which the update did not continue its sender's earlier ones, as noise and copies
@@ -76,9 +88,13 @@ class IdleRounds:
     unrelated: int = 0
 
     def __str__(self) -> str:
-        """Return a phrase such as "zero in 3 and copies in 2 of 20 scored rounds"."""
-        counts = {"zero": self.zero, "copies": self.copies, "harmful": self.harmful}
-        counts["unrelated to its earlier ones"] = self.unrelated
+        """Return a phrase such as "zero in 3 and harmful in 2 of 20 scored rounds"."""
+        counts = {
+            "zero": self.zero,
+            "helpful only in the direction of earlier updates": self.copies,
+            "harmful": self.harmful,
+            "unrelated to its earlier ones": self.unrelated,
+        }
         kinds = listed([f"{kind} in {count}" for kind, count in counts.items() if count])
         return f"{kinds} of {count_of(self.scored, 'scored round')}"
 
@@ -90,19 +106,26 @@ class ScoreFindings:
     Attributes:
         idle: By MSP ID, in how many rounds a member's update was useless. Members without such rounds are omitted.
             With secure aggregation, each member has its group's numbers.
-        indistinct: A sentence that says why the scores cannot rank the members; None if they can.
+        indistinct: A sentence that says why the scores cannot rank the members; None if they can, or if they
+            single out a member.
         reasons: By MSP ID, the sentences about each member that is idle or has a low contribution, the lowest first.
             `display_names.named` expands their MSP IDs to organisations' names.
+        harmful: By MSP ID, the sentences about each member whose updates count as harmful so far: what was measured,
+            and that unusual data can look the same. These members are in `reasons`, too.
+        missing: Sentences that say which validators' scores are missing, whose updates therefore cannot be compared,
+            and what to do. None if enough scores arrive, and in a task that no validator scores.
     """
 
     idle: Mapping[str, IdleRounds] = field(default_factory=dict)
     indistinct: str | None = None
     reasons: Mapping[str, str] = field(default_factory=dict)
+    harmful: Mapping[str, str] = field(default_factory=dict)
+    missing: str | None = None
 
     @property
     def notes(self) -> tuple[str, ...]:
         """All findings as sentences, those about a masking group only once."""
-        return (*dict.fromkeys(self.reasons.values()), *filter(None, [self.indistinct]))
+        return (*dict.fromkeys(self.reasons.values()), *filter(None, [self.indistinct, self.missing]))
 
 
 @dataclass(frozen=True)
@@ -110,15 +133,17 @@ class _Work:
     """What the ledger says about the updates of one trainer or masking group.
 
     Attributes:
-        contribution: Its contribution after the last round.
+        contribution: Its contribution after the last round; None if its updates were never compared with others.
         mean: The mean of the contributions by which its rounds were paid.
+        total: The sum of its updates' scores.
         merit: Its accounts; None under other rules than `merit`.
         labels: What `_labels` says about each of its scored updates, in order.
     """
 
     members: Sequence[str]
-    contribution: float
+    contribution: float | None
     mean: float
+    total: int
     merit: Merit | None
     labels: Sequence[set[str]]
 
@@ -127,11 +152,17 @@ class _Work:
 
     @property
     def is_low(self) -> bool:
-        return min(self.contribution, self.mean) < _LOW
+        return self.contribution is not None and min(self.contribution, self.mean) < _LOW
+
+    @property
+    def has_recovered(self) -> bool:
+        return self.contribution is not None and self.mean < min(self.contribution, 1) - _RECOVERY
 
     @property
     def is_harmful(self) -> bool:
         is_clear = _BY_CHANCE * self.count("clearly harmful") > len(self.labels)
+        if self.contribution is None:
+            return is_clear and self.total < 0
         is_negative = self.merit is not None and self.merit.helped.own < 0
         return is_negative and self.contribution < (1 if is_clear else _LOW)
 
@@ -148,7 +179,8 @@ class _Work:
     def idle(self) -> IdleRounds | None:
         harmful = self.count("negative") if self.is_harmful else 0
         unrelated = self.count("unrelated") if self.has_stopped else 0
-        rounds = IdleRounds(len(self.labels), self.count("zero"), self.count("copy"), harmful, unrelated)
+        repeated = self.count("repeated") if self.count("repeated") >= _FEWEST_ROUNDS else 0
+        rounds = IdleRounds(len(self.labels), self.count("zero"), repeated, harmful, unrelated)
         return None if rounds == IdleRounds(rounds.scored) else rounds
 
 
@@ -180,16 +212,19 @@ def score_findings(
             labels[unit].append(of_update)
     merits |= {account.participant: account for account in accounts}
     totals, means = contributions(task, settlements).totals, _mean_contributions(settlements)
-    scored = [
-        _Work(members, contribution, means.get(unit, contribution), merits.get(unit), labels[unit])
-        for unit, members in groups.items()
-        if (contribution := totals[unit].contribution) is not None
-    ]
-    named = sorted((work for work in scored if work.idle or work.is_low), key=lambda work: work.contribution)
+    works = []
+    for unit, members in groups.items():
+        contribution, total = totals[unit].contribution, sum(each.scores.get(unit, 0) for each in settlements)
+        mean = means.get(unit, contribution or 0)
+        works.append(_Work(members, contribution, mean, total, merits.get(unit), labels[unit]))
+    named = [work for work in works if work.idle or work.is_low or work.has_recovered]
+    named.sort(key=lambda work: work.contribution or 0)
     return ScoreFindings(
         {member: idle for work in named if (idle := work.idle) for member in work.members},
-        _indistinct(scored, settlements),
+        None if named else _indistinct(works, settlements),
         {member: _sentences(work) for work in named for member in work.members},
+        {member: _harm_sentences(work) for work in named if work.idle and work.idle.harmful for member in work.members},
+        _missing_scores(task, settlements),
     )
 
 
@@ -226,8 +261,8 @@ def _labels(
 ) -> Iterator[tuple[str, set[str]]]:
     """Yield the sender (a trainer or a group) of each scored update of a round, with the labels that apply to it.
 
-    An update has at most one of `zero` (it had no effect), `copy` (it only repeated earlier updates) and `unrelated`
-    (most other validators report that). It can also be `negative`, if its score is, and `clearly harmful`.
+    An update has at most one of `zero` (it had no effect), `repeated` (it helped only as earlier updates did) and
+    `unrelated` (most other validators report that). It can also be `negative`, if its score is, and `clearly harmful`.
     """
     if not helped:
         return
@@ -237,8 +272,11 @@ def _labels(
             for scorer, opening in openings.items()
             if scorer not in units[unit]
         ]
-        for unit in helped
+        for unit in units
     }
+    # If only one update has two scorers, the others' single scores are all that it can be compared with.
+    others = [score for unit in units if unit not in helped for score, _ in given[unit]] if len(helped) == 1 else []
+    given = {unit: given[unit] for unit in helped}
     effect = median_high(median_high(abs(score) for score, _ in scores) for scores in given.values())
     # The novelty score never exceeds the score for the loss, so the part that only reflects harm is subtracted.
     novelty = median_high(max(abs(new - min(0, score)) for score, new in scores) for scores in given.values())
@@ -246,13 +284,14 @@ def _labels(
         labels, key = set(), unrelated_key(task.trainers, unit)
         if effect >= _MEASURABLE and _is_majority([scores == (0, 0) for scores in given[unit]]):
             labels.add("zero")
-        elif novelty >= _MEASURABLE and _is_copy(given[unit], max(1, novelty // _NEGLIGIBLE)):
-            labels.add("copy")
+        elif novelty >= _MEASURABLE and _has_nothing_new(given[unit], max(1, novelty // _NEGLIGIBLE)):
+            labels.add("repeated")
         elif _is_majority([key in each.metrics for scorer, each in openings.items() if scorer not in units[unit]]):
             labels.add("unrelated")
         if tally.score < 0:
             labels.add("negative")
-        if _is_clearly_harmful(tally, [score for score, _ in given[unit]]):
+        scores = [score for score, _ in given[unit]]
+        if _is_clearly_harmful(tally, scores) or (others and max(scores) < 0 < median_high(others)):
             labels.add("clearly harmful")
         yield unit, labels
 
@@ -274,8 +313,8 @@ def _is_clearly_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
     return tally.score < 0 and (gap > 2 * tally.typical_disagreement or is_unanimous)
 
 
-def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
-    """Return whether an update looks copied: it lowers the loss, but only by repeating earlier updates.
+def _has_nothing_new(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
+    """Return whether an update lowers the loss, but only in the direction of earlier updates.
 
     `scores` has a pair from each validator: how much the update lowered its loss, and how much of that earlier updates
     do not explain. At least `MIN_SCORERS` validators must have a first number above ten times `negligible`, and for a
@@ -291,23 +330,35 @@ def _is_majority(votes: Sequence[bool]) -> bool:
 
 def _sentences(work: _Work) -> str:
     """Return what was found about a member's or group's updates, and its contribution with the reason for it."""
-    is_group, who, idle = len(work.members) > 1, all_of(work.members), work.idle
-    state = f" is {work.contribution:.2f}{_reason(work)}."
+    idle, owner = work.idle, "Their" if len(work.members) > 1 else "Its"
+    if work.contribution is None:
+        state = f"{owner} payment is not lower for that, because too few validators gave scores."
+    else:
+        value = f" is {work.contribution:.2f}{_reason(work, work.contribution)}."
+        state = f"{owner} contribution{value}" if idle else "The contribution of " + all_of(work.members) + value
     if idle is None:
-        return "The contribution of " + who + state
-    subject, owner = ("The combined updates of ", "Their") if is_group else ("The updates of ", "Its")
-    doubt = " Updates can also look harmful if a member's records differ from the others'." if idle.harmful else ""
-    if idle.unrelated:
-        doubt += " Noise and copies look unrelated, but so does training on new records in every round."
-    return subject + who + f" were {idle}. {owner} contribution{state}{doubt}"
+        return state
+    caveats = {_REPETITION_CAVEAT: idle.copies, _HARM_CAVEAT: idle.harmful, _UNRELATED_CAVEAT: idle.unrelated}
+    return _updates_of(work) + " ".join([f" were {idle}.", state, *filter(caveats.get, caveats)])
 
 
-def _reason(work: _Work) -> str:
+def _harm_sentences(work: _Work) -> str:
+    """Return in how many rounds a member's or group's updates did harm, and what can cause that."""
+    rounds = f"{work.count('negative')} of {count_of(len(work.labels), 'scored round')}"
+    measured = f"they raised the loss on the others' held-out records in {rounds}, and in total"
+    return _updates_of(work) + f" count as harmful so far: {measured}. {_HARM_CAVEAT}"
+
+
+def _updates_of(work: _Work) -> str:
+    return ("The combined updates of " if len(work.members) > 1 else "The updates of ") + all_of(work.members)
+
+
+def _reason(work: _Work, contribution: float) -> str:
     """Return the clause that says why a contribution is low, or why harm has not made it low; else an empty text."""
     merit = work.merit
-    if work.contribution >= _LOW:
-        if work.is_low:
-            return f", but it was lower before: {work.mean:.2f} on average"
+    if contribution >= _LOW:
+        if work.is_low or work.has_recovered:
+            return f", but it was lower before, and its rounds were paid by {work.mean:.2f} on average"
         return ", and not lower because the scorers disagree" if work.is_harmful else ""
     if merit is None:
         return ", because the updates scored far less than the others'"
@@ -318,17 +369,43 @@ def _reason(work: _Work) -> str:
     return ", because the updates helped far less than a typical member's"
 
 
-def _indistinct(scored: Sequence[_Work], settlements: Sequence[Settlement]) -> str | None:
+def _indistinct(works: Sequence[_Work], settlements: Sequence[Settlement]) -> str | None:
     """Return a notice if the scores cannot show which members helped the model more; otherwise None.
 
     That is so if all members are paid near average, and the validators disagree so much that even a member that did
     not help at all would be.
     """
+    scored = [work for work in works if work.contribution is not None]
     accounts = [work.merit.helped for work in scored if work.merit is not None]
     if len(accounts) < 2:
         return None
     if all(len(settlement.scores) < 2 for settlement in settlements):
         return UNCOMPARED
     is_doubtful = all(merit_rule.neutral_points(each) >= _DOUBTFUL * each.typical for each in accounts)
-    is_level = all(abs(value - 1) <= _NEAR_AVERAGE for work in scored for value in (work.contribution, work.mean))
-    return INDISTINCT if is_doubtful and is_level else None
+    values = (value for work in scored for value in (work.contribution or 0, work.mean))
+    return INDISTINCT if is_doubtful and all(abs(value - 1) <= _NEAR_AVERAGE for value in values) else None
+
+
+def _missing_scores(task: Task, settlements: Sequence[Settlement]) -> str | None:
+    """Return a notice if the latest rounds had updates with too few scorers, because validators gave no scores.
+
+    One late validator is no reason for a notice, so it needs `_FEWEST_ROUNDS` such rounds in a row, or all so far.
+    """
+    if not task.scoring.is_cumulative or not any(each.scorers for each in settlements):
+        return None
+    latest = settlements[-_FEWEST_ROUNDS:]
+    unscored = [
+        [member for member, score in scores_of_round(task, each).items() if score.mark is None] for each in latest
+    ]
+    silent = [name for name in task.validators if all(name not in each.scorers for each in latest)]
+    if not silent or not all(unscored) or len(task.validators) <= MIN_SCORERS:
+        return None
+    is_always = all(name not in each.scorers for name in silent for each in settlements)
+    since = "" if is_always else f" in the last {in_words(len(latest))} rounds"
+    return (
+        all_of(silent)
+        + f" gave no scores{since}. An update needs two scorers besides its sender, so those of "
+        + all_of(unscored[-1])
+        + " have no score, and payments cannot follow contributions. "
+        + "To score, a validator's job must run with held-out records (`holdout`)."
+    )

@@ -45,7 +45,8 @@ class Score:
         contribution: Value of its work so far; 1 is average. None if it was not scored.
         payment: Tokens that it received, for training and as a validator.
         checking: The part of the payment that was for its work as a validator.
-        idle: In how many rounds its updates were zero, copies of earlier ones, or harmful; None if in no round.
+        idle: In how many rounds its updates were zero, without anything new, harmful or unrelated to its earlier ones;
+            None if in no round.
         left_out: In how many of the rounds that selected it its update was missing or excluded.
     """
 
@@ -69,7 +70,7 @@ class Scores(PrintableTable, Mapping[str, Score]):
     Attributes:
         note: A sentence that says why no organisation was scored; empty if any was.
         findings: Sentences that name members with a low contribution, or with missing, excluded or useless updates, and
-            warn if the scores do not distinguish the members.
+            warn if scores are missing or do not distinguish the members.
     """
 
     def __init__(

@@ -24,18 +24,20 @@ class Findings:
         idle: By MSP ID, the members whose updates were useless.
         reasons: By MSP ID, the sentences about these members, and about those with a low contribution.
         indistinct: A sentence that says why the scorers could not tell the members apart; None if they could.
+        missing: Sentences that say whose scores are missing; None if enough arrive.
         newest: How many of the newest rounds were read; None if all were.
     """
 
     idle: Mapping[str, IdleRounds]
     reasons: Mapping[str, str]
     indistinct: str | None
+    missing: str | None = None
     newest: int | None = None
 
     @classmethod
     def of(cls, findings: ScoreFindings, newest: int | None = None) -> Findings:
         """Return the findings for a page; `newest` is how many recent rounds were examined, or None for all."""
-        return cls(findings.idle, findings.reasons, findings.indistinct, newest)
+        return cls(findings.idle, findings.reasons, findings.indistinct, findings.missing, newest)
 
     @property
     def notes(self) -> tuple[str, ...]:

@@ -121,11 +121,11 @@ def _payment_explanation(
 def _contribution_sentence(task: Task, msp_id: str, scored: Contributions, findings: Findings) -> str:
     """Return a sentence with an organisation's contribution score in a task, or with the reason why it has none."""
     value = scored.totals[msp_id].contribution
-    if value is None:
-        return scored.unscored or "None of its updates has been scored."
     if msp_id in findings.reasons:
         is_partial = findings.newest is not None and msp_id in findings.idle
         return findings.reasons[msp_id] + f" Only the last {findings.newest} rounds were examined." * is_partial
+    if value is None:
+        return scored.unscored or "None of its updates has been scored."
     possessive = "Its" if task.masking is None else "Its group's"
     contribution = f"contribution is {value:.2f}, where 1 is average"
     if findings.indistinct:

@@ -34,10 +34,10 @@ def chain(consortium: Consortium) -> MemoryLedger:
     return consortium.chain
 
 
-def create(consortium: Consortium, names: tuple[str, ...], groups: int, budget: int) -> None:
+def create(consortium: Consortium, names: tuple[str, ...], groups: int, budget: int, **fields: Any) -> None:
     who = {"trainers": list(names), "k": len(names), "min_updates": 3}
     masked = {"masking": {"groups": groups}, "scoring": SCORING}
-    consortium.create_task(rounds=1, patience_s=60, budget=budget, **who, **masked)
+    consortium.create_task(rounds=1, patience_s=60, budget=budget, **who, **masked, **fields)
 
 
 @pytest.mark.parametrize("names", [3], indirect=True)
@@ -62,7 +62,7 @@ def test_single_masked_group_has_no_scores_and_the_output_says_why(
 
 @pytest.mark.parametrize("names", [6], indirect=True)
 def test_members_of_a_masked_group_share_its_score_and_grade(call: Any, consortium: Consortium, names: Any) -> None:
-    create(consortium, names, groups=2, budget=0)
+    create(consortium, names, groups=2, budget=0, validators=list(names), q=4)
     consortium.run()
 
     groups = consortium.ledgers["Org1MSP"].round(TASK, 1).groups
@@ -78,6 +78,16 @@ def test_members_of_a_masked_group_share_its_score_and_grade(call: Any, consorti
         for group in groups
     )
     assert len({participant["grade"] for participant in participants.values()}) == 2
-    (few,) = (group for group in groups if len({*SIX[:3]} - set(group)) < 2)  # of the three who mark
-    assert "An update has no score if fewer than two others scored it." in told
+
+
+@pytest.mark.parametrize("names", [6], indirect=True)
+def test_the_only_group_with_two_scorers_gets_no_contribution(call: Any, consortium: Consortium, names: Any) -> None:
+    create(consortium, names, groups=2, budget=0)
+    consortium.run()
+
+    groups = consortium.ledgers["Org1MSP"].round(TASK, 1).groups
+    assert groups is not None
+    (few,) = (group for group in groups if len({*SIX[:3]} - set(group)) < 2)  # of the three validators
+    assert "no contribution scores: an update needs two other validators" in call("scores", TASK).stdout
+    participants = json.loads(call("scores", TASK, "--format", "json").stdout)["participants"]
     assert {name for name, participant in participants.items() if not participant["score"]} == set(few)

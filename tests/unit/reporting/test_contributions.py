@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -67,6 +68,8 @@ def test_under_leave_one_out_a_contribution_is_the_mean_share_of_the_rounds_that
         (task("none"), [settled(1, dict.fromkeys(EVERYBODY, 0))], "its scoring rule is none"),
         (task(**MASKED), [settled(1, {}, {})], "masked in one group"),
         (task(trainers=[A, B], validators=[A, B], k=2, min_updates=2), [], "needs two other validators"),
+        (task(validators=[A, B]), [], "needs two other validators"),
+        (task(), [replace(settled(1, {A: 0, B: 0, C: -9}, dict.fromkeys(EVERYBODY, 1)), scorers=(A, B))], "too few"),
         (task(), [], "no round has been settled"),
         (task(), [settled(1, dict.fromkeys(EVERYBODY, 0), dict.fromkeys(EVERYBODY, 1))], "held-out records"),
     ],

@@ -26,7 +26,7 @@ def claims(note):
     claim = re.fullmatch(
         r"(?:The contribution of (?P<low>\w+)|The updates of (?P<idle>\w+) were (?P<kinds>.+) of (?P<rounds>\d+) "
         r"scored rounds?\. Its contribution) is (?P<value>\d\.\d\d)(?:, (?P<why>.+?))?\."
-        r"(?: (?:Updates can|Noise and) .+)?",
+        r"(?: (?:Wrong labels|Noise looks|Honest training) .+)?",
         note,
     )
     assert claim, note

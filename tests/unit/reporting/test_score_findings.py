@@ -25,7 +25,7 @@ COPY = ((9000, 0), (9100, 1), (-50, -50), (8900, 0))
 HARMFUL = ((-9000, -9000), (-9100, -9500), (-9200, -9200), (-8900, -8900))
 
 
-def findings(*rounds, rule="merit", scorers=EVERYBODY, reports=None):
+def findings(*rounds, rule="merit", scorers=EVERYBODY, reports=None, all_score_until=0):
     """Each round is a dict of the scores that each update got. `reports` has who calls D's unrelated, by round."""
     fields = {"scoring": {"rule": rule}, "trainers": EVERYBODY, "validators": EVERYBODY, "q": 3}
     task = spec_parser.specification("task", json.dumps(specification() | fields))
@@ -38,7 +38,8 @@ def findings(*rounds, rule="merit", scorers=EVERYBODY, reports=None):
             metrics = {"unrelated.3": 10**6} if scorer in (reports or {}).get(number, ()) else {}
             opened[scorer] = Opening("task", number, scorer, "", helped, metrics, new)
         model = Model("task", number, number, 1, None, "", None, tuple(updates), {}, None, None, EVERYBODY)
-        evidence = Evidence(model, {scorer: opened[scorer] for scorer in scorers}, (), all_attested=True)
+        in_time = EVERYBODY if number <= all_score_until else scorers
+        evidence = Evidence(model, {scorer: opened[scorer] for scorer in in_time}, (), all_attested=True)
         settlements.append(compute_settlement(task, replace(first, number=number), evidence, totals))
         openings += opened.values()
     return score_findings(task, settlements, openings)
@@ -54,13 +55,27 @@ def beside_useful(scores):
 
 
 def test_findings_count_the_rounds_of_each_kind_and_name_the_member():
-    result = findings(*map(beside_useful, (ZERO, COPY, HARMFUL, HARMFUL, ZERO)))
+    result = findings(*map(beside_useful, (ZERO, COPY, *[HARMFUL] * 4, ZERO, COPY, COPY)))
 
-    assert result.idle == {D: IdleRounds(scored=5, zero=2, copies=1, harmful=2)}
+    assert result.idle == {D: IdleRounds(scored=9, zero=2, copies=3, harmful=4)}
     assert about_east(result).startswith(
-        "The updates of East were zero in 2, copies in 1 and harmful in 2 of 5 scored rounds. Its contribution is "
-        "0.00, because the updates raised the others' loss in total."
+        "The updates of East were zero in 2, helpful only in the direction of earlier updates in 3 and harmful in 4 "
+        "of 9 scored rounds. Its contribution is 0.00, because the updates raised the others' loss in total."
     )
+    assert named(result.harmful[D], {D: "East"}, ids=False) == (
+        "The updates of East count as harmful so far: they raised the loss on the others' held-out records in 4 of 9 "
+        "scored rounds, and in total. Wrong labels look harmful, but so can correct records that are unusual."
+    )
+
+
+def test_updates_that_keep_their_direction_are_reported_after_three_rounds_and_not_as_copies():
+    assert findings(*map(beside_useful, (USEFUL, USEFUL, COPY, COPY))) == ScoreFindings()
+
+    result = findings(*map(beside_useful, (USEFUL, USEFUL, COPY, COPY, COPY)))
+
+    assert (result.idle, result.harmful) == ({D: IdleRounds(5, copies=3)}, {})
+    assert "cop" not in about_east(result)
+    assert "Honest training can keep its direction" in about_east(result)
 
 
 def unanimous(helped, new):
@@ -94,7 +109,18 @@ def test_a_member_that_recovered_late_is_named_for_its_earlier_rounds():
     scores = (-100, -100, 200, 18_000)
     result = findings(*(dict.fromkeys((A, B, C), unanimous(9000, 9000)) | {D: unanimous(own, own)} for own in scores))
 
-    assert about_east(result) == "The contribution of East is 0.57, but it was lower before: 0.14 on average."
+    assert about_east(result) == (
+        "The contribution of East is 0.57, but it was lower before, and its rounds were paid by 0.14 on average."
+    )
+
+
+def test_a_member_that_ends_at_average_with_half_the_pay_is_told_why():
+    # It has 0 after the first round, and as much as the others after the second.
+    result = findings(
+        *(dict.fromkeys((A, B, C), unanimous(9000, 9000)) | {D: unanimous(own, own)} for own in (1, 17_999))
+    )
+
+    assert "is 1.00, but it was lower before, and its rounds were paid by 0.50 on average." in about_east(result)
 
 
 def test_every_negative_score_of_a_harmful_member_is_counted():
@@ -156,6 +182,44 @@ def test_scorers_that_disagree_cannot_tell_the_members_apart():
     assert findings(dict.fromkeys(EVERYBODY, DISPUTED)).notes == (INDISTINCT,)
     assert findings(dict.fromkeys(EVERYBODY, USEFUL)).indistinct is None
     assert findings(dict.fromkeys(EVERYBODY, DISPUTED) | {D: ZERO}).indistinct is None  # D's contribution is 0
+
+
+def test_scorers_that_single_out_a_harmful_member_have_told_it_apart():
+    disputed = (*USEFUL[:3], (-300_000, -300_000))
+    harmful = ((-900, -900), (-910, -400_000), (-920, -900_000), (0, 0))
+
+    result = findings({A: disputed, B: disputed, C: disputed, D: harmful})
+
+    assert "contribution is 1.00, and not lower" in result.reasons[D]
+    assert (set(result.harmful), result.indistinct) == ({D}, None)
+
+
+@pytest.mark.parametrize(("scores", "harmful"), [(HARMFUL, {D}), (USEFUL, set()), ((HARMFUL[0], *USEFUL[1:]), set())])
+def test_an_update_that_only_two_could_score_is_harmful_if_both_found_so(scores, harmful):
+    result = findings(*[{A: USEFUL, B: USEFUL, D: scores}] * 2, scorers=(A, B))
+
+    assert set(result.harmful) == set(result.reasons) == harmful
+    assert all("Its payment is not lower for that" in reason for reason in result.reasons.values())
+    assert result.missing.startswith(
+        f"{C} and {D} gave no scores. An update needs two scorers besides its sender, so those of {A} and {B} have no"
+    )
+
+
+def test_harm_that_all_updates_do_is_not_blamed_on_the_only_one_with_two_scorers():
+    assert findings(dict.fromkeys((A, B, D), HARMFUL), scorers=(A, B)).reasons == {}
+
+
+@pytest.mark.parametrize("scorers", [EVERYBODY, (A, B, C), ()])
+def test_scores_are_not_missed_if_there_are_enough_or_none_at_all(scorers):
+    assert findings(beside_useful(USEFUL), scorers=scorers).missing is None
+
+
+def test_scores_that_stop_coming_are_reported_after_three_rounds():
+    def missing(rounds):
+        return findings(*[beside_useful(USEFUL)] * rounds, scorers=(A, B), all_score_until=2).missing
+
+    assert missing(4) is None
+    assert missing(5).startswith(f"{C} and {D} gave no scores in the last three rounds.")
 
 
 def test_single_updates_cannot_be_compared():

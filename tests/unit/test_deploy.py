@@ -5,6 +5,7 @@ In tests/integration, `test_deploy_api_server.py` gives them to Kubernetes, and 
 
 import json
 import re
+import tarfile
 import tomllib
 from fnmatch import fnmatch
 from pathlib import Path
@@ -58,6 +59,14 @@ def test_helm_lint_passes(values):
 @pytest.mark.parametrize("name", RELEASED_VALUES)
 def test_released_values_give_the_manifests_of_the_released_chart(name):
     assert rendered(RELEASED_VALUES[name]) == rendered(RELEASED_VALUES[name], RELEASED_CHART)
+
+
+def test_all_values_of_the_last_released_chart_are_still_valid():
+    with tarfile.open(ROOT / "tests" / "released" / "4c1614df" / "chart.tgz") as chart:
+        released = yaml.safe_load(chart.extractfile("fabric-fl/values.yaml"))
+
+    assert released.keys() <= VALUES.keys()
+    jsonschema.validate(VALUES | released, SCHEMA)
 
 
 def test_the_schema_and_the_tests_have_every_value():

@@ -64,9 +64,14 @@ def diverges(board: ScoreBoard) -> bool:
     if not losses:
         return False
     *before, newest = losses.values()
-    if is_capped(newest):
-        return newest > 0  # A loss at the negative cap does not count as divergence.
-    return bool(before) and newest > loss_limit(min(before) or 1e-6, _DIVERGENCE_FACTOR)
+    return is_far_worse(newest, min(before, default=None))
+
+
+def is_far_worse(loss: float, best: float | None) -> bool:
+    """Return whether a model's loss has hit its cap, or is far above `best`, the lowest earlier loss, if any."""
+    if is_capped(loss):
+        return loss > 0  # A loss at the negative cap does not count as divergence.
+    return best is not None and loss > loss_limit(best or 1e-6, _DIVERGENCE_FACTOR)
 
 
 def _losses(board: ScoreBoard) -> dict[int, float]:

@@ -15,8 +15,9 @@ from statistics import fmean, median_high
 from typing import TYPE_CHECKING
 
 from fabric_fl._text import count_of
-from fabric_fl.aggregation.millionths import unrelated_key
+from fabric_fl.aggregation.millionths import metric_values, unrelated_key
 from fabric_fl.ledger.display_names import all_of, in_words, listed
+from fabric_fl.reporting.best_model import is_far_worse
 from fabric_fl.reporting.contributions import contributions, relative
 from fabric_fl.reporting.masking_notice import scored_groups
 from fabric_fl.reporting.round_scores import scores_of_round
@@ -46,6 +47,9 @@ An update that does not help at all is then still rated 0.75 of the typical one.
 
 _STRIKES = 3
 """An unrelated update adds a strike, and any other removes one. A member is named once it has had `_STRIKES`."""
+
+_IDLING = frozenset({"zero", "repeated", "unrelated"})
+"""Honest training of a ruined model can earn these labels, so they do not count then."""
 
 _FEWEST_ROUNDS = 3
 """Updates without anything new, and scores that have stopped coming, are reported after this many rounds."""
@@ -205,11 +209,12 @@ def score_findings(
     groups = {group[0]: group for group in scored_groups(task)}
     merits = {unit: Merit.empty(task.id, unit) for unit in groups if task.scoring.by_merit}
     labels: dict[str, list[set[str]]] = {unit: [] for unit in groups}
-    for units, opened in _rounds(task, groups, settlements, openings) if merits else ():
+    rounds = _rounds(task, groups, settlements, openings)
+    for (units, opened), is_ruined in zip(rounds, _start_from_ruin(settlements), strict=True) if merits else ():
         assessment = merit_rule.assess(units, opened, {unit: merits[unit] for unit in units})
         merits |= assessment.merits
         for unit, of_update in _labels(task, units, opened, assessment.helped):
-            labels[unit].append(of_update)
+            labels[unit].append(of_update - _IDLING if is_ruined else of_update)
     merits |= {account.participant: account for account in accounts}
     totals, means = contributions(task, settlements).totals, _mean_contributions(settlements)
     works = []
@@ -254,6 +259,15 @@ def _rounds(
             each.organisation: each for each in by_round[settlement.round] if each.organisation in settlement.scorers
         }
         yield units, complete_openings(task, units, in_time)
+
+
+def _start_from_ruin(settlements: Iterable[Settlement]) -> Iterator[bool]:
+    """Yield for each round whether it started from a model whose loss was far worse than an earlier one's."""
+    best, is_ruined = None, False
+    for settlement in settlements:
+        yield is_ruined
+        if (loss := metric_values(settlement.metrics).get("loss")) is not None:
+            best, is_ruined = loss if best is None else min(best, loss), is_far_worse(loss, best)
 
 
 def _labels(

@@ -10,6 +10,9 @@ held-out records. An update is *unrelated* if all of these hold:
    other updates no more than noise would. Training can be erratic enough to hide the trace, as when an epoch ends with
    a batch of one record, but it still moves in the few directions in which the others' training does.
 
+An update far longer than the others can ruin the model, which also erases their traces. So the other members are not
+tested in the round after it.
+
 Resemblance is the cosine. Another member counts only if the sender follows it more than it follows the sender, so that
 a member is not blamed for being copied. `bench/pay/idling.py` measures what the test finds, and its false alarms.
 """
@@ -17,6 +20,7 @@ a member is not blamed for being copied. `bench/pay/idling.py` measures what the
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import compress
 from statistics import median_high
 from typing import TYPE_CHECKING
 
@@ -40,6 +44,9 @@ _CLOSE = 0.5
 
 _CHANCE, _MIN_CHANCE = 2.5, 0.1
 """Noise in n weights has cosines of about 1 / √n. Up to `_CHANCE` times that, or `_MIN_CHANCE`, counts as chance."""
+
+_OVERLONG = 3
+"""An update that is this many times as long as the median one can have ruined the model."""
 
 _ROUNDING = 1e-3
 """What remains of an update without the model's last change is a rounding error, if it is this much shorter."""
@@ -65,6 +72,7 @@ class Continuity:
     def __init__(self) -> None:
         self._latest: dict[str, Float64] = {}
         self._change: Float64 | None = None
+        self._overlong: frozenset[str] = frozenset()
         self._round: tuple[str, str, Mapping[str, Float64], Float64] | None = None
 
     def unrelated(self, base: str, result: str, updates: Mapping[str, Float64], change: Float64) -> tuple[str, ...]:
@@ -82,9 +90,8 @@ class Continuity:
         if self._change is None or len(known) < _MIN_MEMBERS or len(change) < _MIN_WEIGHTS:
             return ()
         now, before = (np.stack([vectors[member] for member in known]) for vectors in (updates, self._latest))
-        return tuple(
-            member for member, is_so in zip(known, _are_unrelated(now, before, self._change), strict=True) if is_so
-        )
+        found = compress(known, _are_unrelated(now, before, self._change))
+        return tuple(member for member in found if self._overlong <= {member})
 
     def _start_from(self, base: str) -> None:
         """Remember the last tested round if it led to `base`. If it was aborted, the rounds before it still count."""
@@ -93,8 +100,16 @@ class Continuity:
         last_base, last_result, updates, change = self._round
         if base == last_result:
             self._latest, self._change = {**self._latest, **updates}, change
+            self._overlong = _senders_of_overlong(updates)
         elif base != last_base:
             self._latest, self._change = {}, None
+
+
+def _senders_of_overlong(updates: Mapping[str, Float64]) -> frozenset[str]:
+    """Return the members whose updates are far longer than the median of those that are not zero."""
+    lengths = {member: length for member, update in updates.items() if (length := np.sqrt(np.square(update).sum()))}
+    longest = _OVERLONG * median_high(lengths.values()) if lengths else 0
+    return frozenset(member for member, length in lengths.items() if length > longest)
 
 
 def _are_unrelated(now: Float64, before: Float64, change: Float64) -> npt.NDArray[np.bool_]:

@@ -25,7 +25,7 @@ COPY = ((9000, 0), (9100, 1), (-50, -50), (8900, 0))
 HARMFUL = ((-9000, -9000), (-9100, -9500), (-9200, -9200), (-8900, -8900))
 
 
-def findings(*rounds, rule="merit", scorers=EVERYBODY, reports=None, all_score_until=0):
+def findings(*rounds, rule="merit", scorers=EVERYBODY, reports=None, all_score_until=0, losses=()):
     """Each round is a dict of the scores that each update got. `reports` has who calls D's unrelated, by round."""
     fields = {"scoring": {"rule": rule}, "trainers": EVERYBODY, "validators": EVERYBODY, "q": 3}
     task = spec_parser.specification("task", json.dumps(specification() | fields))
@@ -36,6 +36,7 @@ def findings(*rounds, rule="merit", scorers=EVERYBODY, reports=None, all_score_u
         for place, scorer in enumerate(EVERYBODY):
             helped, new = ({unit: given[place][kind] for unit, given in updates.items()} for kind in (0, 1))
             metrics = {"unrelated.3": 10**6} if scorer in (reports or {}).get(number, ()) else {}
+            metrics |= {"loss": round(10**6 * losses[number - 1])} if losses else {}
             opened[scorer] = Opening("task", number, scorer, "", helped, metrics, new)
         model = Model("task", number, number, 1, None, "", None, tuple(updates), {}, None, None, EVERYBODY)
         in_time = EVERYBODY if number <= all_score_until else scorers
@@ -168,6 +169,19 @@ def test_unrelated_updates_are_reported_at_three_strikes_by_most_other_scorers(r
     result = findings(*[beside_useful(USEFUL)] * 7, reports=dict.fromkeys(rounds, by))
 
     assert result.idle == ({D: IdleRounds(7, unrelated=count)} if count else {})
+
+
+@pytest.mark.parametrize("scores", [ZERO, COPY, USEFUL])
+def test_rounds_that_start_from_a_ruined_model_accuse_no_member_of_idling(scores):
+    rounds = [beside_useful(each) for each in (USEFUL, USEFUL, scores, scores, scores)]
+    reports = dict.fromkeys((3, 4, 5), (A, B))
+
+    assert D in findings(*rounds, reports=reports, losses=(0.5, 1.4, 1.4, 1.4, 1.4)).idle
+    assert findings(*rounds, reports=reports, losses=(0.5, 1.6, 9, 2, 0.4)).idle == {}
+
+
+def test_harm_to_a_ruined_model_still_counts():
+    assert findings(*[beside_useful(HARMFUL)] * 3, losses=(0.5, 9, 20)).idle == {D: IdleRounds(3, harmful=3)}
 
 
 def test_neither_a_friend_nor_the_sender_can_hide_zeros():

@@ -52,6 +52,13 @@ def test_nobody_is_blamed_if_the_typical_update_has_no_trace():
     assert after_one_round().unrelated("1", "2", dict.fromkeys(HONEST, COMMON + FRESH), COMMON) == ()
 
 
+@pytest.mark.parametrize(("factor", "blamed"), [(2.9, ("a", "d")), (3.1, ("a",))])
+def test_only_its_sender_is_tested_after_an_update_that_can_have_ruined_the_model(factor, blamed):
+    continuity = after_one_round(HONEST | {"a": factor * HONEST["a"]})
+
+    assert continuity.unrelated("1", "2", HONEST | {"a": COMMON, "d": FRESH}, COMMON) == blamed
+
+
 def test_a_member_is_compared_with_its_latest_turn():
     continuity = after_one_round()
     continuity.unrelated("1", "2", {"a": HONEST["a"]}, COMMON)

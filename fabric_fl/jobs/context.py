@@ -17,6 +17,7 @@ from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.dismissal import Dismissal
 from fabric_fl.jobs.journal import Journal
 from fabric_fl.jobs.privacy_budget import Spending, SpentFile
+from fabric_fl.jobs.problem_notices import ProblemWatches
 from fabric_fl.jobs.retry import LedgerOutage
 from fabric_fl.jobs.seeds import Seeds
 from fabric_fl.jobs.wait_notices import Listener
@@ -105,6 +106,7 @@ class OrganisationContext:
         progress_bar: Opens a job's progress bar, given the job's option `progress`.
         logged: The latest value of each metric that the user's training code has logged, for the progress bar.
         pacer: Keeps the jobs in step with another program; None if there is none.
+        problems: Finds the problems of which its jobs notify the user.
         has_left: Whether the last job ended because the organisation withdrew or was removed from the channel.
     """
 
@@ -129,6 +131,7 @@ class OrganisationContext:
     logged: Mapping[str, float] = field(default_factory=dict)
     has_left: bool = False
     pacer: Pacer | None = None
+    problems: ProblemWatches = field(default_factory=ProblemWatches)
 
     def __post_init__(self) -> None:
         self.reader = BlobReader(self.store, self.others, self.msp_id)

@@ -119,7 +119,8 @@ class MissedRounds:
             return  # This round is reported later, when its payments are known.
         refused = context.models.record(round_.j).refused if is_committed else round_.refused
         if rejections := [refusal for refusal in refusals(number, refused) if me in refusal.participants]:
-            self._announcer.report_refusals(status, rejections)
+            if not is_committed:  # What a model lacks is among the task's problems.
+                self._announcer.report_refusals(status, rejections)
         elif is_committed or round_.missed or not status.finished:  # A task that ends aborts its last round.
             outcome = f"model {round_.j} lacks your update" if is_committed else "it has ended without a model"
             notice = f"{name_of(context.task)}, round {number}: {outcome}. " + self._reason(round_, refused.get(me))

@@ -63,7 +63,8 @@ class Announcer:
         hopeless = [refusal for refusal in refused if refusal.round == number]
         if self._last_round < number:
             self._last_round = number
-            self.report_refusals(status, last_refusals(self._ledger, status))
+            if status.model.round != number - 1:  # What a model lacks is among the task's problems.
+                self.report_refusals(status, last_refusals(self._ledger, status))
         self.report_refusals(status, hopeless)
         if self._has_stopped(status):
             return

@@ -44,8 +44,12 @@ class Refusal(NamedTuple):
         """A sentence that says whose model updates were rejected and why, without the round's number."""
         updates = "update" if len(self.participants) == 1 else "updates"
         verb = "is" if len(self.participants) == 1 else "are"
-        why = _WHY.get(self.code, f"the validators found {self.code}")
-        return f"the {updates} of " + all_of(self.participants) + f" {verb} refused, because {why}"
+        return f"the {updates} of " + all_of(self.participants) + f" {verb} refused, because {cause(self.code)}"
+
+
+def cause(code: str) -> str:
+    """Return the clause that says why validators reject an update with this error code."""
+    return _WHY.get(code, f"the validators found {code}")
 
 
 def refusals(number: int, refused: Mapping[str, str]) -> tuple[Refusal, ...]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +20,7 @@ from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.history import metric_text, metrics_of_row, round_metrics, rows_of, stored_models
 from fabric_fl.reporting.left_out import left_out, left_out_notes
 from fabric_fl.reporting.payments import Payment, is_checking_uneven, split_payments
+from fabric_fl.reporting.problems import Evidence, TaskProblem, task_problems
 from fabric_fl.reporting.score_findings import IdleRounds, score_findings
 from fabric_fl.sdk.display import PrintableTable
 from fabric_fl.sdk.errors import UnknownNameError
@@ -171,12 +172,14 @@ class Result:
         committed: The last committed model with its number and digest, to pass to `Participant.evaluate` and `predict`.
         scores: Each organisation's contribution and payment.
         history: A row for each committed round.
+        problems: What has gone wrong in the task, each with the next step; empty if nothing was found.
     """
 
     committed: CommittedModel
     scores: Scores
     history: History
     _build: Callable[[], Any] = field(compare=False)
+    problems: tuple[TaskProblem, ...] = ()
 
     @classmethod
     def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any]) -> Result:
@@ -191,8 +194,11 @@ class Result:
         is_measured = any(settlement.metrics or settlement.scores for settlement in settled)
         openings = list(ledger.records(Opening, {"task": task.id})) if is_measured else []
         earlier = [scored for scored in rounds if scored.j <= model.number]
-        rows = rows_of(ledger, earlier, stored_models(ledger, task.id), round_metrics(settled, openings))
-        return cls(model, _read_scores(ledger, task, board, openings), History(rows, task), build)
+        models, evidence = list(stored_models(ledger, task.id)), Evidence(ledger, task)
+        rows = rows_of(ledger, earlier, models, round_metrics(settled, openings))
+        evidence.read(models, settled, openings)
+        scores = _read_scores(ledger, task, board, openings)
+        return cls(model, scores, History(rows, task), build, _with_names(task_problems(evidence), ledger))
 
     @classmethod
     def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
@@ -232,7 +238,9 @@ class Result:
         if task.own or task.model.kind != KERAS:
             with suppress(FabricFLError):  # An auditor may not have the model's code.
                 build = partial(_given, self.model)
-        return {"committed": self.committed, "scores": self.scores, "history": self.history, "_build": build}
+        return {name: getattr(self, name) for name in ("committed", "scores", "history", "problems")} | {
+            "_build": build
+        }
 
     def __repr__(self) -> str:
         lost = f", left_out={self.left_out}" if self.left_out else ""
@@ -263,6 +271,15 @@ def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
     if measured.examples is not None:
         cells["examples"] = str(measured.examples)
     return cells | {"trainers": ", ".join(row["trainers"]), "digest": row["digest"][:12]}
+
+
+def _with_names(problems: Sequence[TaskProblem], ledger: FLLedger) -> tuple[TaskProblem, ...]:
+    """Return a task's problems, with the organisations' names in place of their MSP IDs."""
+    names = distinct({member.msp_id: member.name for member in ledger.participants()}) if problems else {}
+    return tuple(
+        replace(problem.with_names(names, ids=False), members=tuple(names.get(who, who) for who in problem.members))
+        for problem in problems
+    )
 
 
 def _read_scores(ledger: FLLedger, task: Task, board: ScoreBoard, openings: Sequence[Opening]) -> Scores:

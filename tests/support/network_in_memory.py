@@ -8,6 +8,7 @@ from typing import Any
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobStore
 from fabric_fl.jobs.privacy_budget import SpentFile
+from fabric_fl.jobs.problem_notices import ProblemWatches
 from fabric_fl.learning import Trainer
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.participant import Participant
@@ -28,7 +29,7 @@ def network_in_memory(
     stores = {msp_id: BlobStore(folder / msp_id / "store") for msp_id in ids}
     worker = resources.enter_context(AggregationWorker())
     chain.client(ids[0]).init_consortium()
-    members = {}
+    members, problems = {}, ProblemWatches(is_shared=True)
     for name, msp_id, trainer in zip(NAMES, ids, trainers, strict=True):
         private = folder / msp_id / "private"
         members[name] = me = Participant(
@@ -43,6 +44,7 @@ def network_in_memory(
             spent=SpentFile(folder / msp_id / "spent.json", private),
             **options,
         )
+        me._share(worker, None, problems)
         resources.enter_context(me).register(name)
     for me in list(members.values())[:2]:
         me.ledger.issue("tokens", ids[0], 100_000)

@@ -25,7 +25,7 @@ FORBIDDEN = {
     "ledger": ABOVE | {"aggregation", "blobs", "learning", "scoring"},
     "learning": ABOVE | {"blobs", "ledger", "scoring"},
     "scoring": ABOVE | {"blobs", "ledger"},
-    "jobs": ABOVE - {"jobs", "tasks"},
+    "jobs": ABOVE - {"jobs", "reporting", "tasks"},
     "devices": (ABOVE - {"devices"}) | {"blobs", "ledger", "scoring"},
     "reporting": ABOVE - {"reporting"},
     "tasks": ABOVE - {"reporting", "tasks"},

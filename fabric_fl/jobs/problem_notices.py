@@ -1,0 +1,64 @@
+"""Notify a job's user of each problem of the task once, as soon as the ledger shows it."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from weakref import WeakValueDictionary
+
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import distinct
+from fabric_fl.reporting.problems import Evidence, TaskProblem, task_problems
+from fabric_fl.tasks.taskgroup import name_of
+from fl_chaincode.records import Head, Task
+
+
+class ProblemWatch:
+    """Follows a task's records, and finds the problems that are new."""
+
+    def __init__(self, ledger: FLLedger, task: Task, *, is_shared: bool) -> None:
+        self._evidence, self._is_shared = Evidence(ledger, task), is_shared
+        self._reported: set[tuple[str, ...]] = set()
+        self._is_examined = True
+        self._lock = threading.Lock()
+
+    def notices(self, ledger: FLLedger, head: Head, me: str) -> list[str]:
+        """Return a notice to the organisation `me` for each problem that no earlier call has returned.
+
+        The ledger is read only if `head`, the task's progress, shows a new model or newly settled scores.
+        """
+        with self._lock:
+            if self._evidence.catch_up(ledger, head):
+                self._is_examined = False
+            if self._is_examined:
+                return []
+            new = [problem for problem in task_problems(self._evidence) if problem.key not in self._reported]
+            notices = list(self._written(new, ledger, me)) if new else []
+            self._reported.update(problem.key for problem in new)
+            self._is_examined = True  # Only now, because reading the names can fail.
+            return notices
+
+    def _written(self, problems: list[TaskProblem], ledger: FLLedger, me: str) -> Iterator[str]:
+        names = distinct({member.msp_id: member.name for member in ledger.participants()})
+        for problem in problems:
+            whose = ", about your organisation" if me in problem.members and not self._is_shared else ""
+            yield f"{name_of(self._evidence.task)}{whose}: {problem.with_names(names, ids=False)}"
+
+
+class ProblemWatches:
+    """The `ProblemWatch` of each task for which a job is running.
+
+    Args:
+        is_shared: Whether several organisations' jobs use it, as in a local network. Only one of them then reads each
+            round's records, and reports a problem.
+    """
+
+    def __init__(self, *, is_shared: bool = False) -> None:
+        self._is_shared = is_shared
+        self._by_task: WeakValueDictionary[str, ProblemWatch] = WeakValueDictionary()
+        self._lock = threading.Lock()
+
+    def of(self, ledger: FLLedger, task: Task) -> ProblemWatch:
+        """Return the task's watch, which lasts as long as a job holds it."""
+        with self._lock:
+            return self._by_task.setdefault(task.id, ProblemWatch(ledger, task, is_shared=self._is_shared))

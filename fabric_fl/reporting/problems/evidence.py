@@ -1,0 +1,113 @@
+"""`Evidence`: the ledger's records of one task in which its problems are found.
+
+A job keeps one for the whole task, and reads only what each round adds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+
+from fabric_fl.aggregation.millionths import metric_values
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger import FLLedger
+from fabric_fl.reporting.history import RoundMetrics, round_metrics, stored_models
+from fl_chaincode.records import Head, Masking, Merit, Model, Opening, Reveal, Settlement, Task
+
+_FEWEST_ROUNDS, _MOST_ROUNDS, _MOST_SCORES = 4, 20, 2000
+"""Limits of the recent rounds. A round has a score for each pair of a validator and an update."""
+
+
+class Evidence:
+    """What the ledger has recorded about a task's rounds. It is empty until `read` or `catch_up` is called.
+
+    Of a task that trains no model, such as an analysis, it has only the `models`.
+
+    Attributes:
+        task: The task.
+        models: Its committed models in order, without the initial one.
+        examples: The number of examples that each trainer claimed for the newest model, by MSP ID.
+        losses: The median of the validators' losses for each model that was measured, by the model's number.
+        recent: The newest settled rounds, in order. Their number is limited, so that a long task costs no more.
+        openings: The scores and metrics that validators revealed in these rounds.
+        accounts: The cumulative scores of all rounds; empty while all rounds are in `recent`.
+    """
+
+    def __init__(self, ledger: FLLedger, task: Task) -> None:
+        self.task = task
+        self.models: list[Model] = []
+        self.examples: Mapping[str, int] = {}
+        self.losses: dict[int, float] = {}
+        self.recent: Sequence[Settlement] = ()
+        self.openings: Sequence[Opening] = ()
+        self.accounts: Sequence[Merit] = ()
+        self._ledger = ledger
+        self._is_training = kind_of(task.model.kind).continues
+        self._window = max(_FEWEST_ROUNDS, min(_MOST_ROUNDS, _MOST_SCORES // (task.k * len(task.validators))))
+        self._unsettled: set[int] = set()
+
+    @property
+    def measured(self) -> dict[int, RoundMetrics]:
+        """Each validator's metrics in the `recent` rounds, by the model's number."""
+        by_round = round_metrics(self.recent, self.openings)
+        return {settled.j: by_round[settled.round] for settled in self.recent if settled.round in by_round}
+
+    @cached_property
+    def successor(self) -> str:
+        """An unused ID for a task that continues this one. It is read from the ledger when it is first needed."""
+        from fabric_fl.reporting.series_names import next_name  # Most jobs never need it.
+
+        return next_name(self._ledger, self.task.id)
+
+    def read(self, models: Iterable[Model], settled: Sequence[Settlement], openings: Iterable[Opening]) -> None:
+        """Take all of the task's records of these three kinds, which the caller has read, and read the rest."""
+        self._add([model for model in models if model.j], settled, openings)
+
+    def catch_up(self, ledger: FLLedger, head: Head) -> bool:
+        """Read the records that are new up to the task's progress `head`, and return whether there were any.
+
+        After an error from the ledger, the call can be repeated.
+        """
+        self._ledger, name, known = ledger, self.task.id, len(self.models)
+        if not known and head.j > self._window:  # Two long queries are quicker than two short ones for each round.
+            models = [model for model in stored_models(ledger, name) if 0 < model.j <= head.j]
+            rounds = ledger.scores(name).rounds if self._is_training else ()
+            self._add(models, [each.settlement for each in rounds if each.settlement and each.j <= head.j], None)
+            return True
+        models = [ledger.stored(Model, name, j) for j in range(known + 1, head.j + 1)]
+        due = self._unsettled.union(model.round for model in models) - set(head.unsettled)
+        settlements = (ledger.find_settlement(name, number) for number in sorted(due) if self._is_training)
+        settled = [settlement for settlement in settlements if settlement is not None]
+        self._add(models, settled, None)
+        return bool(models or settled)
+
+    def _add(self, models: Sequence[Model], settled: Sequence[Settlement], openings: Iterable[Opening] | None) -> None:
+        """Add new models and settlements, with the records that belong to them. An error changes nothing."""
+        if self._is_training:
+            examples = self._claimed_examples(models[-1]) if models else self.examples
+            if settled:
+                self._add_settlements(settled, openings)
+            self.examples = examples
+            self._unsettled = self._unsettled.union(each.round for each in models) - {each.round for each in settled}
+        self.models += models
+
+    def _add_settlements(self, settled: Sequence[Settlement], openings: Iterable[Opening] | None) -> None:
+        task, ledger = self.task, self._ledger
+        recent = sorted((*self.recent, *settled), key=lambda each: each.round)[-self._window :]
+        if openings is None:
+            scored = [each.round for each in settled[-self._window :] if each.scorers]
+            openings = [each for at in scored for each in ledger.records(Opening, {"task": task.id, "round": at})]
+        if task.scoring.by_merit and recent[0].j > 1:
+            self.accounts = tuple(ledger.records(Merit, {"task": task.id}))
+        self.recent = recent
+        self.openings = [opening for opening in (*self.openings, *openings) if opening.round >= recent[0].round]
+        self.losses |= {each.j: metric_values(each.metrics)["loss"] for each in settled if "loss" in each.metrics}
+
+    def _claimed_examples(self, model: Model) -> Mapping[str, int]:
+        name = self.task.id
+        if self.task.masking is None:
+            reveals = self._ledger.records(Reveal, {"task": name, "round": model.round})
+            return {each.participant: each.num_examples for each in reveals if each.participant in model.included}
+        if self.examples:  # Under masks, each trainer states its number once, when it joins.
+            return self.examples
+        return {each.participant: each.num_examples for each in self._ledger.records(Masking, {"task": name})}

@@ -1,0 +1,64 @@
+"""`TaskProblem`: something that has gone wrong in a task, whom it concerns, and what to do next."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Literal, get_args
+
+from fabric_fl.ledger.display_names import joined, named
+
+Kind = Literal["left-out", "many-examples", "harmful", "misfit", "diverges", "scores-missing"]
+KINDS: tuple[Kind, ...] = get_args(Kind)
+
+
+@dataclass(frozen=True)
+class TaskProblem:
+    """Something that has gone wrong in a task. It prints as what was measured, followed by the next step.
+
+    Attributes:
+        kind: `left-out`, `many-examples`, `harmful`, `misfit`, `diverges` or `scores-missing`.
+        members: The organisations concerned: their names in a `Result`, and otherwise their MSP IDs. Empty if the
+            ledger does not show who has caused the problem.
+        finding: Sentences that say what was measured.
+        advice: Sentences that say what to do. If there is a `command`, the last one introduces it.
+        command: The command line for the next step; "" if there is none.
+        occasion: What distinguishes this problem from others of its kind about the same members.
+        is_current: False if the problem has ended, as when a member that was left out has returned.
+    """
+
+    kind: Kind
+    members: tuple[str, ...]
+    finding: str
+    advice: str = ""
+    command: str = ""
+    occasion: str = ""
+    is_current: bool = True
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        """A value that stays the same while the problem lasts, although its figures change."""
+        return (self.kind, self.occasion, *self.members)
+
+    @property
+    def text(self) -> str:
+        """The finding and the advice, without the command."""
+        return joined(" ", filter(None, (self.finding, self.advice)))
+
+    def with_names(self, names: Mapping[str, str], *, ids: bool = True) -> TaskProblem:
+        """Return the problem with organisations' names in its sentences, each followed by its MSP ID if `ids`."""
+        return replace(self, finding=named(self.finding, names, ids=ids), advice=named(self.advice, names, ids=ids))
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the problem as commands and the web interface's API write it."""
+        return {
+            "kind": self.kind,
+            "members": list(self.members),
+            "finding": str(self.finding),
+            "advice": str(self.advice),
+            "command": self.command,
+            "is_current": self.is_current,
+        }
+
+    def __str__(self) -> str:
+        return f"{self.text} `{self.command}`" if self.command else f"{self.text}"

@@ -140,9 +140,10 @@ def _print_created_task(created: Task, out: Output, noise: str = "", read: Itera
     "--without",
     multiple=True,
     metavar="ORG",
-    help="An organisation that has left, by name or MSP ID; repeat it for several.",
+    help="An organisation to leave out, by name or MSP ID; repeat it for several.",
 )
 @click.option("--with", "including", multiple=True, metavar="ORG", help="An organisation that joins as a trainer.")
+@click.option("--best", is_flag=True, help="Go back to the model with the lowest held-out loss.")
 @click.option(
     "--plain", is_flag=True, help="Let validators read updates from now on, although the old task was masked."
 )
@@ -154,6 +155,7 @@ def next_(
     name: str,
     without: tuple[str, ...],
     including: tuple[str, ...],
+    best: bool,
     plain: bool,
     accept: tuple[str, ...],
     profile: Path,
@@ -168,9 +170,10 @@ def next_(
 
     with open_session(profile) as session:
         done = actions.continue_task(
-            session, task, name, without=without, including=including, plain=plain, accept=accept
+            session, task, name, without=without, including=including, plain=plain, accept=accept, best=best
         )
         noise = privacy_sentences(session.ledger, done.record)
+    _print_notes([done.message] if best else [])
     _print_notes(f"{sentence} {runnable(command)}".rstrip() for sentence, command in done.notices)
     _print_created_task(done.record, out, noise)
 

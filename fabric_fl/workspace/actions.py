@@ -7,7 +7,7 @@ votes. A `Question` groups a task with its helper tasks, such as the one that co
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
@@ -248,6 +248,7 @@ def continue_task(
     including: Collection[str] = (),
     plain: bool = False,
     accept: Accept = False,
+    best: bool = False,
 ) -> ActionResult[Task]:
     """Create a new task that continues training from another task's latest model, optionally with different trainers.
 
@@ -261,8 +262,10 @@ def continue_task(
         including: Trainers to add, by registered name or MSP ID.
         plain: Whether to turn off secure aggregation in the new task, so that validators read individual updates.
         accept: The safety checks that the user has waived, such as the one against exposing a single update.
+        best: Whether to continue from the model with the lowest held-out loss, and repeat the rounds after it.
     """
     from fabric_fl.models import CommittedModels
+    from fabric_fl.reporting.best_model import number_to_use
     from fabric_fl.reporting.masking_notice import difference
     from fabric_fl.tasks.continuation import next_task
     from fabric_fl.tasks.create import create_task
@@ -276,6 +279,9 @@ def continue_task(
             [msp_id_of(who, known, members=members) for who in names] for names in (without, including)
         )
     status = ledger.status(task)
+    if best:
+        start = ledger.model(task, number_to_use(ledger, task))
+        status = replace(status, head=replace(status.head, j=start.j, model=start.digest))
     newest = CommittedModels(ledger, connection.reader, status.task).weights(status.head.j).path.read_bytes()
     draft = next_task(status.task, status.head, newest, name, without=without, including=including, plain=plain)
     notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))

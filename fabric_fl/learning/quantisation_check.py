@@ -55,7 +55,7 @@ def require_representable(
     ):
         raise _quantisation_error(
             f"{caller} has changed {_plain(worst)} by {largest[worst]:.3g}, and the task would clip that to {limit:g}",
-            advice_for(largest[worst]),
+            f"If your learning rate is too high, lower it. Otherwise: {advice_for(largest[worst])}",
         )
     lost = {name: size for name, size in largest.items() if 0 < size <= _step(task) / 2}
     is_whole = len(lost) == np.count_nonzero(list(largest.values()))  # The whole update would round to 0.
@@ -114,5 +114,5 @@ def _plain(name: str) -> str:
 
 
 def _quantisation_error(message: str, advice: str) -> TrainerError:
-    anyway = f'If later rounds can make up for it, continue with `accept="{CLIPPED_UPDATE}"`.'
-    return TrainerError(message, code="FL-TRAIN-QUANTISATION", remedy=f"{advice} {anyway} Nothing was sent.")
+    anyway = f'`accept="{CLIPPED_UPDATE}"` would send this update anyway, which affects every member\'s model.'
+    return TrainerError(message, code="FL-TRAIN-QUANTISATION", remedy=f"{advice} Nothing was sent. {anyway}")

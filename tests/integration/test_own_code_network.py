@@ -225,6 +225,7 @@ def test_clipping_stops_the_job_and_the_quantisation_that_it_names_gives_the_rig
     with pytest.raises(TrainerError, match=r"changed the array 'price' by 2e\+05, .* clip that to 64") as raised:
         network.train("clipped", **options)
     assert north.ledger.updates("clipped", 1) == ()
+    assert re.search("learning rate is too high.*clipped-update.*affects every member's model", raised.value.remedy)
 
     quantisation = json.loads(re.search(r"quantisation=(\{.*\})", raised.value.remedy)[1])
     north.create_task("wide", {"from": "clipped"}, quantisation=quantisation)

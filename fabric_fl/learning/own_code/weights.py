@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
@@ -20,6 +21,8 @@ from fabric_fl.learning.own_code.architecture import Architecture
 from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.roles import Part, Role, with_chosen_roles
 from fabric_fl.learning.trainer import TrainingTask
+
+logger = logging.getLogger(__name__)
 
 Fit = Callable[[Any, Job], object]
 
@@ -112,16 +115,17 @@ class Weights(ABC):
     def arrange(self, layout: Layout, architecture: Architecture) -> None:
         """Order the weights that are sent as in the task's layout, and check them and the frozen weights against it.
 
-        The weights are reordered by name if they have the same names as the task's.
+        The weights are reordered by name if they have the same names as the task's. Otherwise they are matched by
+        position, with a warning if that pairs a name which the task has, too, with another weight.
 
         Raises:
             ModelError: The number of weights, their shapes or the frozen weights differ from the task's.
         """
         wanted = [without_index(name) for name in layout.names]
-        names = map(without_index, numbered(part.name for part in self.sent))
+        names = [without_index(name) for name in numbered(part.name for part in self.sent)]
         named = dict(zip(names, self._sent_places, strict=True))
         if len(named) == len(self._sent_places) and sorted(named) == sorted(wanted):
-            self._sent_places = [named[name] for name in wanted]
+            self._sent_places, names = [named[name] for name in wanted], wanted
         if difference := shape_difference([part.shape for part in self.sent], layout):
             raise ModelError(
                 f"your model has {difference}",
@@ -140,6 +144,24 @@ class Weights(ABC):
                 "model with the same seed. Their type matters, too: float16 rounds other than bfloat16, and float32 "
                 "holds either.",
             )
+        if self.has_stable_names:
+            _warn_of_moved_names(names, wanted)
+
+
+def _warn_of_moved_names(own: Sequence[str], wanted: Sequence[str]) -> None:
+    """Warn if a weight is matched with another one of the task, although the task has a weight of its name."""
+    known = set(wanted)
+    moved = [(name, other) for name, other in zip(own, wanted, strict=True) if name != other and name in known]
+    if not moved:
+        return
+    unknown = next((f", such as {name!r}" for name in own if name not in known), "")
+    more = f" Another {len(moved) - 1} of your weights are affected, too." if len(moved) > 2 else ""
+    logger.warning(
+        "Your weight %r is averaged with the task's %r, although the task has a weight %r at another position.%s "
+        "Weights are matched by position, because some names differ%s. That is harmless if your layers are only "
+        "numbered differently. Otherwise give your weights the task's names.",
+        *(*moved[0], moved[0][0], more, unknown),
+    )
 
 
 def _is_replaced(part: Part) -> bool:

@@ -321,3 +321,26 @@ def test_a_client_that_returns_something_else_is_rejected(line, returned):
 
     with pytest.raises(TrainerError, match="`fit` of North"):
         line.update(client=client)
+
+
+@pytest.mark.parametrize(
+    ("own", "warnings"),
+    [
+        (["value", "query", "classifier"], 1),
+        (["value", "query", "head"], 0),  # These are matched by name.
+        (["query", "value", "classifier"], 0),
+        (["a", "b", "c"], 0),
+    ],
+)
+def test_a_weight_whose_name_is_at_another_position_in_the_task_causes_one_warning(tmp_path, caplog, own, warnings):
+    def named(names):
+        return {name: np.zeros(3, np.float32) for name in names}
+
+    def fit(model, _job):
+        return {name: array + 1 for name, array in model.items()}
+
+    OwnTask(tmp_path, named(["query", "value", "head"])).rounds(2, model=named(own), fit=fit, examples=10)
+
+    assert caplog.text.count("Your weight 'value' is averaged with the task's 'query'") == warnings
+    assert caplog.text.count("by position, because some names differ, such as 'classifier'") == warnings
+    assert caplog.text.count("is averaged with") == warnings

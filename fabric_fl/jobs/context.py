@@ -14,7 +14,7 @@ from fabric_fl._waivers import Accept
 from fabric_fl.aggregation import AggregationWorker, Tensors
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.jobs.approval_policy import ApprovalPolicy
-from fabric_fl.jobs.dismissal import Dismissal
+from fabric_fl.jobs.dismissal import Dismissal, Suspensions
 from fabric_fl.jobs.journal import Journal
 from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 from fabric_fl.jobs.problem_notices import ProblemWatches
@@ -218,6 +218,7 @@ class JobContext:
         ledger: The ledger client. While the job runs, it may be one that reads from a local copy of the ledger.
         trainer: The organisation's `Trainer` object, wrapped in an adapter if the task's model needs one.
         seeds: The seeds for that trainer.
+        suspensions: Tells whether awaited organisations can no longer act.
         approval: The digest of the task description that the organisation's staff approved, or None. It is recorded on
             the ledger when the organisation joins the task.
     """
@@ -236,6 +237,7 @@ class JobContext:
         self.training = replace(TrainingTask.from_spec(task), evaluation_seed=None if is_secret else 0)
         self.models = CommittedModels(self.ledger, self.reader, task)
         self.weights = Weights(self.ledger, task.id)
+        self.suspensions = Suspensions(organisation.ledger.participants)
         self.approval = options.approval
 
     @property

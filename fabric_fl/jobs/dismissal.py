@@ -1,11 +1,12 @@
-"""Detect that a job's organisation has withdrawn or was removed from the channel."""
+"""Detect that a job's organisation has left, or that the organisations for which it waits are suspended."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from fabric_fl.ledger.status import TaskStatus
+from fl_chaincode.records import ACTIVE, Participant
 
 _LOOK_S = 10.0
 _SILENCE_S = 30.0
@@ -58,3 +59,28 @@ class Dismissal:
             return False
         self._since = self._clock()
         return self._is_dismissed()
+
+
+class Suspensions:
+    """Detect that waiting is pointless, because the awaited organisations are suspended or have withdrawn.
+
+    Args:
+        participants: Reads the organisations' records from the ledger.
+    """
+
+    def __init__(self, participants: Callable[[], Collection[Participant]]) -> None:
+        self._participants = participants
+        self._inactive: frozenset[str] = frozenset()
+        self._looked = time.monotonic()
+
+    def include_all(self, awaited: Collection[str]) -> bool:
+        """Return whether organisations are awaited, and none of them can act.
+
+        A new suspension is noticed within `_LOOK_S` seconds. A known one is confirmed at once, because it may be over.
+        """
+        if not awaited or not (self._inactive.issuperset(awaited) or time.monotonic() - self._looked >= _LOOK_S):
+            return False
+        self._looked = time.monotonic()
+        active = {known.msp_id for known in self._participants() if known.status == ACTIVE}
+        self._inactive = self._inactive.union(awaited) - active
+        return active.isdisjoint(awaited)

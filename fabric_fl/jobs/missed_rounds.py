@@ -15,12 +15,12 @@ from fabric_fl._text import duration, listed
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.patience import WORKING_S
 from fabric_fl.jobs.wait_notices import Announcer, with_names
-from fabric_fl.ledger.display_names import all_of
+from fabric_fl.ledger.display_names import all_of, called
 from fabric_fl.ledger.refusals import refusals
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.tasks.taskfields import has_deadline
 from fabric_fl.tasks.taskgroup import name_of
-from fl_chaincode.records import COMMITTED, OPEN, Round
+from fl_chaincode.records import COMMITTED, OPEN, SUSPENDED, Round
 from fl_chaincode.specification import KRUM_EXCLUDED
 
 _LOOK_BACK = 20
@@ -131,6 +131,8 @@ class MissedRounds:
         me = self._context.msp_id
         if code == KRUM_EXCLUDED:
             return "The task's rule against bad updates, `aggregation`, preferred updates that lie closer together."
+        if me in round_.missed and self._context.ledger.participant(me).status == SUSPENDED:
+            return called(me) + " is suspended."
         if me in round_.missed and me not in (round_.set or ()):
             return self._reason_for_delay(round_.number)
         group = next((group for group in round_.groups or () if me in group), ())
@@ -144,7 +146,13 @@ class MissedRounds:
             )
         if round_.missed:
             return "It had too few updates without " + all_of(round_.missed) + "."
-        return "The validators did not agree on a usable model from its updates."
+        reason = "The validators did not agree on a usable model from its updates."
+        if (worst := self._context.task.worst) is None:
+            return reason
+        return (
+            f"{reason} Under `worst`, they reject a model whose loss is over {worst} times the last one's, and their "
+            "jobs say what they measured."
+        )
 
     def _reason_for_delay(self, number: int) -> str:
         """Return sentences that say why the update was not submitted in time, and which setting would help."""

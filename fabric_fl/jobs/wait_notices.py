@@ -80,7 +80,9 @@ class Announcer:
             notice = joined(" and ", map(str, now))
             if any(isinstance(wait, NewPatients) and self._msp_id in wait.organisations for wait in now):
                 notice += ". When your table has new ones, stop this program and start it again"
-            self._notify(Waiting(named(f"{name_of(status.task)} " + notice, self._names_with(now))))
+            text = named(f"{name_of(status.task)} " + notice, self._names_with(now))
+            is_stuck = any(wait.what == "selection" for wait in now)  # No job can end that, so it is a warning.
+            self._notify(f"{text}. `fabric-fl todo` shows what to do" if is_stuck else Waiting(text))
 
     def _names_with(self, awaited: Iterable[Wait]) -> dict[str, str]:
         """Return the registered names by MSP ID. They are read again only if an awaited organisation has none yet."""

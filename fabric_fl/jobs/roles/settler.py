@@ -58,7 +58,9 @@ class SettlerRole:
             return True
         # The scores come with the next round's attestations, so they wait for that round's training, too.
         stage = stage_of(status, context.msp_id) if status.head.j == round_.j and not status.finished else None
-        waited = self._patience.has_run_out(self._awaited(unsettled), round_.number, stage=stage)
+        awaited = self._awaited(unsettled)
+        waited = self._patience.has_run_out(awaited, round_.number, stage=stage)
+        waited = waited or context.suspensions.include_all(awaited)
         if status.head.status == RUNNING and not (waited or unsettled.settle_votes):
             return False
         opening = self._unrevealed_scores(unsettled)

@@ -4,7 +4,6 @@ import pytest
 from organisations import ORGANISATIONS, TASK
 
 from fabric_fl.jobs import dismissal
-from fabric_fl.jobs.roles import validator
 from fabric_fl.ledger import FLLedger
 from hlf.gateway import EvaluateError
 
@@ -13,7 +12,7 @@ LEAVER = "Org3MSP"
 
 def test_round_does_not_wait_for_a_suspended_trainer(consortium, monkeypatch):
     """The task's patience is an hour."""
-    monkeypatch.setattr(validator, "_SUSPENDED_S", 0.1)
+    monkeypatch.setattr(dismissal, "_LOOK_S", 0.1)
     consortium.create_task(k=3, min_updates=2, rounds=2, patience_s=3600, validators=ORGANISATIONS[:2], q=2)
     for msp_id in ORGANISATIONS[:2]:
         consortium.ledgers[msp_id].vote_on_motion("leaves", "suspend", LEAVER)
@@ -22,6 +21,40 @@ def test_round_does_not_wait_for_a_suspended_trainer(consortium, monkeypatch):
 
     ledger = consortium.ledgers["Org1MSP"]
     assert [ledger.model(TASK, j).included for j in (1, 2)] == [ORGANISATIONS[:2]] * 2
+
+
+def test_payments_do_not_wait_for_the_scores_of_a_validator_that_is_suspended_during_the_task(consortium, monkeypatch):
+    """The task's patience is an hour, and the suspended member's job keeps running."""
+    monkeypatch.setattr(dismissal, "_LOOK_S", 0.1)
+    consortium.create_task(k=3, min_updates=2, rounds=4, patience_s=3600, scoring={"rule": "merit"})
+
+    def suspend(step, _task, number):
+        if (step, number) == ("scored", 2):
+            for msp_id in ORGANISATIONS[:2]:
+                consortium.ledgers[msp_id].vote_on_motion("leaves", "suspend", LEAVER)
+
+    participants = [consortium.participant(msp_id) for msp_id in ORGANISATIONS]
+    participants[0]._member.on_step = suspend
+    consortium.run(participants)
+
+    head = consortium.ledgers["Org1MSP"].head(TASK)
+    assert (head.status, head.j, head.unsettled) == ("finished", 4, ())
+    assert consortium.ledgers["Org1MSP"].model(TASK, 4).included == ORGANISATIONS[:2]
+
+
+def test_a_reinstated_member_is_waited_for_again_at_once(consortium, monkeypatch):
+    consortium.create_task()
+    ledger = consortium.ledgers[LEAVER]
+    suspensions = dismissal.Suspensions(ledger.participants)
+    ledger.suspend()
+    monkeypatch.setattr(dismissal, "_LOOK_S", 0)
+    assert suspensions.include_all([LEAVER])
+    assert not suspensions.include_all([LEAVER, "Org1MSP"])
+
+    monkeypatch.setattr(dismissal, "_LOOK_S", 3600)
+    assert suspensions.include_all([LEAVER])
+    ledger.reinstate()
+    assert not suspensions.include_all([LEAVER])
 
 
 class Denied(FLLedger):

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import replace
+
 import pytest
 from organisations import ORGANISATIONS, TASK, Consortium
 
+from fabric_fl.aggregation import Tensors
 from fabric_fl.cli.round import metric_text
 from fabric_fl.jobs.roles import divergence_check
 from fabric_fl.learning.trainer_checks import evaluate_and_validate
@@ -31,6 +35,41 @@ def test_after_three_rounds_that_diverge_the_validators_end_the_task(consortium:
     assert not ledger.attestations(TASK, 1)
     wanted = ledger.status(TASK).cancel_wanted_by
     assert len(wanted) >= 2 or wanted == ("Org1MSP",)  # a quorum, or the creator, which needs none
+
+
+class Reversing:
+    """A trainer that sends its update reversed, and a hundred times as long."""
+
+    def __init__(self, trainer):
+        self._trainer = trainer
+
+    def __getattr__(self, name):
+        return getattr(self._trainer, name)
+
+    def train(self, task, model, seed):
+        result = self._trainer.train(task, model, seed)
+        return replace(result, delta=Tensors({name: -100 * array for name, array in result.delta.items()}))
+
+
+@pytest.mark.parametrize(
+    ("fields", "cause"),
+    [
+        ({}, "Without the update of Org3MSP, the loss would be 0."),
+        ({"server": OVERSHOOTING}, "Leaving out one update does not help"),
+    ],
+)
+def test_a_validator_says_what_it_measured_and_whose_update_spoils_the_model(consortium, fields, cause):
+    consortium.create_task(worst=3, k=3, min_updates=3, patience_s=600, **fields)
+    said = []
+    participants = [consortium.participant(msp_id, on_wait=said.append) for msp_id in ORGANISATIONS]
+    participants[2]._member.trainer = Reversing(participants[2]._member.trainer)
+
+    consortium.run(participants)
+
+    rejections = [notice for notice in said if re.match(rf"{TASK}, round 1: Org.MSP rejects the new model", notice)]
+    assert len(rejections) >= 2
+    assert all("the loss would rise from 0." in notice and cause in notice for notice in rejections)
+    assert any("asks to cancel the task, having rejected three models in a row" in notice for notice in said)
 
 
 def test_improving_model_is_attested_despite_the_divergence_check(consortium: Consortium) -> None:

@@ -6,13 +6,16 @@ Under a cumulative scoring rule, it also has each organisation's rating over all
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from fabric_fl._text import count_of
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.ledger.display_names import all_of, in_words
+from fabric_fl.ledger.display_names import all_of, in_words, listed
 from fabric_fl.reporting.masking_notice import scored_groups
+from fabric_fl.reporting.payments import equal_payment
 from fabric_fl.reporting.round_scores import is_compared_with_itself, scores_of_round
 from fabric_fl.reporting.validators import DRAWN
 from fl_chaincode.incentives.standing_rule import AVERAGE, MIN_SCORERS
@@ -103,9 +106,27 @@ def creation_notices(task: Task, *, in_form: bool = False) -> Iterator[str]:
     """
     yield from _rule_notices(task, in_form)
     if task.budget and task.scoring.rule != "none":
+        yield from _budget_notices(task, in_form)
         yield from _turn_notices(task, in_form)
         yield from _aggregation_notices(task)
         yield from _checking_notices(task, in_form)
+
+
+def _budget_notices(task: Task, in_form: bool) -> Iterator[str]:
+    """Yield a warning if a round has so few tokens that an equal share for training or checking is rounded to 0."""
+    percent, equal = task.scoring.checking_percent or 0, equal_payment(task.to_json())
+    parts = {
+        "trainers": (equal.training, task.k, 100 - percent),
+        "validators": (equal.checking, len(task.validators), percent),
+    }
+    unpaid = [who for who, (paid, _, part) in parts.items() if part and not paid]
+    if unpaid:
+        needed = task.rounds * max(math.ceil(100 * count / part) for _, count, part in parts.values() if part)
+        yield (
+            f"The reward budget of {count_of(task.budget, 'token')} is too small for {count_of(task.rounds, 'round')}: "
+            f"tokens are whole, so {listed(unpaid)} can get nothing for their work. "
+            f"Raise {'the reward budget' if in_form else '`budget`'} to {needed} or more, or plan fewer rounds."
+        )
 
 
 def _turn_notices(task: Task, in_form: bool) -> Iterator[str]:

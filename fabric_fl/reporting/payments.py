@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from fl_chaincode.incentives import rewards
 from fl_chaincode.incentives.settlement import checking_share, member_grades, scored_units
@@ -26,6 +27,16 @@ class Payment:
     def total(self) -> int:
         """The tokens received as a trainer and as a validator together."""
         return self.training + self.checking
+
+
+def equal_payment(task: Mapping[str, Any]) -> Payment:
+    """Return the least that a round pays each selected trainer, if all contribute equally, and each validator.
+
+    `task` is the ledger's record of the task, as JSON.
+    """
+    share = task["budget"] // task["rounds"]
+    checking = share * (task["scoring"].get("checking_percent") or 0) // 100
+    return Payment((share - checking) // task["k"], checking // len(task["validators"]))
 
 
 def split_payments(task: Task, rounds: Iterable[ScoredRound]) -> dict[str, Payment]:

@@ -8,6 +8,7 @@ from fabric_fl._text import count_of
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
+from fabric_fl.reporting.payments import equal_payment
 from fabric_fl.reporting.validators import quorum_risk
 from fl_chaincode.specification import SETTINGS
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
@@ -109,8 +110,25 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     if task.get("worth"):  # Its value "none" turns off the comparison with locally trained models.
         lines.append("The benefit for all organisations together is not computed.")
     if task["budget"]:
-        lines.append(f"It pays {thousands(task['budget'])} tokens in all.")
+        lines += _payment(task)
     return lines
+
+
+def _payment(task: dict[str, Any]) -> list[str]:
+    """Return sentences on what a task with a reward budget pays in a round, and on who gets the rest."""
+    budget, equal = _tokens(task["budget"]), equal_payment(task)
+    if task["scoring"]["rule"] == "none":
+        return [f"It pays nothing, because its scoring rule is none. Its creator gets the {budget} back."]
+    has_fee = task["scoring"].get("checking_percent")
+    checking = f" for training, and a validator {thousands(equal.checking)} for checking" if has_fee else ""
+    return [
+        f"It pays up to {budget}. In a round, an average trainer earns {_tokens(equal.training)}{checking}.",
+        "Its creator can cancel it at any time, and gets back what was not earned.",
+    ]
+
+
+def _tokens(count: int) -> str:
+    return f"{thousands(count)} token{'s' * (count != 1)}"
 
 
 def _end(task: dict[str, Any], is_analysis: bool) -> str:

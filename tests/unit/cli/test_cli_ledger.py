@@ -225,7 +225,8 @@ def test_a_task_is_shown_in_sentences(call, created):
         "The updates are combined by fedavg, after the rule norm-bound.",
         "Each update is weighted by its number of records, up to 3 times the median number.",
         "It ends after 1 model.",
-        "It pays 90 tokens in all.",
+        "It pays up to 90 tokens. In a round, an average trainer earns 30 tokens.",
+        "Its creator can cancel it at any time, and gets back what was not earned.",
         "",
         "All fields: fabric-fl task show task-1 --all",
     ]

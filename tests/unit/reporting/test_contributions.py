@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from typing import Any
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from specifications import specification
 
 from fabric_fl import FabricFLError
 from fabric_fl.notebook import plot_contributions
 from fabric_fl.reporting.contributions import Contribution, contributions, creation_notices
+from fl_chaincode.incentives import rewards
+from fl_chaincode.incentives.settlement import checking_share
 from fl_chaincode.records import Settlement, Task
 from fl_chaincode.training import spec_parser
 
@@ -85,17 +90,17 @@ def test_one_sentence_says_why_nobody_was_scored(created, settlements, why):
 
 def test_the_creator_is_warned_if_payments_will_not_follow_contributions():
     (redundant,) = creation_notices(task("leave-one-out", budget=0))
-    (equal,) = creation_notices(task(budget=10, **MASKED))
+    (equal,) = creation_notices(task(budget=1000, **MASKED))
 
     assert "Equal members look redundant" in redundant
     assert equal.startswith("All trainers will be paid equally")
     assert "remove `masking`" in equal
-    assert [*creation_notices(task(budget=10, k=3)), *creation_notices(task(budget=0, **MASKED))] == []
+    assert [*creation_notices(task(budget=1000, k=3)), *creation_notices(task(budget=0, **MASKED))] == []
 
 
 def test_creator_is_warned_of_unselected_trainers_and_of_unpaid_checking():
     ten = [f"Org{number}MSP" for number in range(10)]
-    fields = {"trainers": ten, "validators": ten[:7], "q": 4, "k": 8, "budget": 10}
+    fields = {"trainers": ten, "validators": ten[:7], "q": 4, "k": 8, "budget": 1000}
 
     turns, checking = creation_notices(task(**fields))
 
@@ -110,7 +115,32 @@ def test_creator_is_warned_of_unselected_trainers_and_of_unpaid_checking():
 
 @pytest.mark.parametrize("rule", ["merit", "standing"])
 def test_the_creator_is_warned_that_a_single_update_is_paid_whatever_it_does(rule):
-    assert "harmful updates are paid in full" in [*creation_notices(task(rule, k=1, min_updates=1, budget=10))][-1]
+    assert "harmful updates are paid in full" in [*creation_notices(task(rule, k=1, min_updates=1, budget=1000))][-1]
+
+
+@pytest.mark.parametrize(
+    ("budget", "rounds", "unpaid"), [(1000, 1000, "trainers and validators"), (239, 20, "so validators")]
+)
+def test_the_creator_is_warned_of_a_budget_whose_shares_are_rounded_to_nothing(budget, rounds, unpaid):
+    (notice,) = creation_notices(task(budget=budget, rounds=rounds, k=3))
+
+    assert f"{unpaid} can get nothing" in notice
+    assert f"Raise `budget` to {12 * rounds} or more" in notice  # A quarter of 12 is one token for each of three.
+
+
+@given(st.integers(1, 400), st.integers(1, 9), st.integers(0, 100))
+def test_a_budget_without_a_warning_pays_everybody_and_the_advised_one_has_none(budget, rounds, percent):
+    fields = {"rounds": rounds, "k": 3, "scoring": {"rule": "merit", "checking_percent": percent}}
+    for notice in creation_notices(task(budget=budget, **fields)):
+        budget = int(re.search(r"to (\d+) or more", notice)[1])
+    created = task(budget=budget, **fields)
+
+    assert [*creation_notices(created)] == []
+    for j in range(1, rounds + 1):
+        share = rewards.round_share(budget, j, rounds)
+        checking = checking_share(created, share)
+        assert checking >= 3 or percent == 0
+        assert len(rewards.payments(share - checking, dict.fromkeys(EVERYBODY, 1), 200)) == 3 or percent == 100
 
 
 def test_a_notebook_draws_a_line_for_each_organisation():
@@ -127,7 +157,7 @@ def test_a_notebook_draws_a_line_for_each_organisation():
 def test_the_creator_is_told_that_krum_decides_who_is_paid(rule, says):
     fields = {"k": 3, "min_updates": 3, "aggregation": {"rule": rule, "byzantine": 1}}
 
-    (notice,) = creation_notices(task(**fields, budget=10))
+    (notice,) = creation_notices(task(**fields, budget=1000))
 
     assert says in notice
     assert [*creation_notices(task(**fields, budget=0))] == []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 import specifications
 
 from fabric_fl.reporting.task_text import sentences
@@ -25,6 +26,23 @@ def test_a_study_says_in_plain_words_when_its_answer_counts_and_when_it_ends() -
 
 def test_a_study_of_fixed_length_names_its_rounds() -> None:
     assert "It ends after 2 rounds." in told("survival", rounds=2, stop=None)
+
+
+@pytest.mark.parametrize(
+    ("percent", "earned"),
+    [(25, "75 tokens for training, and a validator 25"), (100, "0 tokens for training, and a validator 100")],
+)
+def test_a_budget_is_told_as_what_a_round_pays_and_who_keeps_the_rest(percent: int, earned: str) -> None:
+    said = told("numpy-mlp", budget=900, rounds=3, k=3, scoring={"rule": "merit", "checking_percent": percent})
+
+    assert said[-2:] == [
+        f"It pays up to 900 tokens. In a round, an average trainer earns {earned} for checking.",
+        "Its creator can cancel it at any time, and gets back what was not earned.",
+    ]
+
+
+def test_a_budget_without_a_scoring_rule_is_not_promised() -> None:
+    assert told("numpy-mlp", budget=900, scoring={"rule": "none"})[-1].startswith("It pays nothing")
 
 
 def test_a_model_that_learns_says_at_which_measure_it_ends() -> None:

@@ -29,6 +29,24 @@ def findings(consortium: Consortium, ledger: FLLedger, name: str) -> list[tuple[
     return [(finding.what, finding.organisation) for round_ in replay.rounds for finding in round_.findings]
 
 
+def test_a_careless_member_without_a_holdout_is_named_and_gets_no_contribution(
+    consortium: Consortium, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    consortium.create_task(k=3, min_updates=3, q=3, scoring={"rule": "merit"})
+    participants = [consortium.participant(organisation) for organisation in ORGANISATIONS]
+    for index, participant in enumerate(participants):
+        x, y = patients(index, 100)
+        trainer = NumpyTrainer((x, 1 - y)) if index == 2 else NumpyTrainer((x, y), holdout=patients(100 + index, 200))
+        monkeypatch.setattr(participant._member, "trainer", trainer)
+    consortium.run(participants)
+
+    scores = Result.read(consortium.ledgers[A], consortium.models[A], lambda: None).scores
+
+    assert [score.contribution for score in scores.values()] == [None] * 3
+    assert [score.idle for score in scores.values()] == [None, None, IdleRounds(scored=3, harmful=3)]
+    assert scores.findings[-1].startswith(f"{C} gave no scores.")
+
+
 def test_wrong_labels_are_paid_less_and_an_audit_recomputes_it(
     consortium: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:

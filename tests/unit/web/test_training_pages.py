@@ -20,16 +20,16 @@ SCORES = {ORG1: 9000, ORG2: 9000, ORG3: -9000}
 HARMFUL = str(IdleRounds(scored=3, harmful=3))
 
 
-def play(scenario, task, number, scores=SCORES):
+def play(scenario, task, number, scores=SCORES, scorers=tuple(SCORES)):
     """Play a round in which the third hospital's update does harm. It has as many held-out records as both others."""
     for who, accuracy, records in ((ORG1, 0.8, 100), (ORG2, 0.9, 100), (ORG3, 0.1, 200)):
         metrics = {"accuracy": accuracy + number / 100, "loss": 1 / number, "num_examples": records}
         scenario.measured[who, number] = {name: round(value * 10**6) for name, value in metrics.items()}
     scenario.submit_and_reveal(number, task)
-    for scorer in SCORES:
+    for scorer in scorers:
         scenario.attest(scorer, number, task, scores=scores, new=scores)
     scenario.call(ORG1, "rounds:Commit", task, number, scenario.aggregate(number, task=task))
-    for scorer in SCORES:
+    for scorer in scorers:
         opening = scenario.score_opening(scorer, number, scores, task) | {"new": scores}
         scenario.call(scorer, "scores:Open", task, number, opening)
     scenario.call(ORG1, "rounds:Settle", task, number)
@@ -145,6 +145,18 @@ def test_a_long_task_says_that_only_its_last_rounds_were_examined(uncached, monk
 
     assert str(IdleRounds(scored=2, harmful=2)) in text
     assert "Only the last 2 rounds were examined" in text
+
+
+def test_pages_say_whose_scores_are_missing_and_show_no_contribution(tmp_path):
+    scenario = Consortium()
+    scenario.create(id="first", budget=360, rounds=1, scoring={"rule": "merit"})
+    play(scenario, "first", 1, scorers=(ORG1, ORG2))
+
+    with serving(scenario, tmp_path) as served:
+        texts = [read(served, f"/tasks/first{page}") for page in ("", "/pay", f"/pay/{ORG3}")]
+
+    assert all("were harmful in 1 of 1 scored round. Its payment is not lower for that" in text for text in texts)
+    assert all("gave no scores." in text and "There are no contribution scores" in text for text in texts[:2])
 
 
 def test_a_comparison_has_one_line_for_each_task_and_the_settings_that_differ(pages):

@@ -83,8 +83,8 @@ soak: $(LIBRARIES)/.synced ## the property and load tests at full size (slow); S
 bench: $(STAMP) ## measure speed and memory into bench/results.json
 	@$(KEEP_BYTECODE) $(BIN)/python -m bench
 
-bench-scores: $(STAMP) ## simulate the scoring rules, and write the tables of bench/pay/README.md (26 minutes of processor time; PART=idling: 5)
-	@$(BIN)/python -m bench.pay $(PART)
+bench-scores: $(STAMP) ## simulate the scoring rules, and write the tables of bench/pay/README.md (32 minutes of processor time; PART=sites: 1; HEART=FOLDER adds the heart data)
+	@$(BIN)/python -m bench.pay $(PART) $(if $(HEART),--heart "$(HEART)")
 
 docs: $(STAMP) ## build the manual, with search and the reference, into build/manual/site; any warning is an error
 	@$(KEEP_BYTECODE) $(BIN)/python -m manual

@@ -12,7 +12,8 @@ from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
 from statistics import fmean
 
-from bench.pay import goals, idling, shapley
+from bench import sites
+from bench.pay import goals, idling, lengthening, natural, rule_costs, shapley
 from bench.pay.cases import ATTACKED, RULES, Attacked, attacked
 from bench.pay.senders import ATTACKS
 
@@ -30,13 +31,20 @@ def main() -> None:
     """Run the payment simulations in parallel, and write their tables into README.md."""
     parser = argparse.ArgumentParser(prog="python -m bench.pay", description=__doc__)
     parser.add_argument("part", nargs="?", choices=PARTS, help="the only part to simulate")
-    part = parser.parse_args().part
+    parser.add_argument("--heart", type=Path, metavar="FOLDER", help="the folder with the UCI data set Heart Disease")
+    options = parser.parse_args()
+    parts, heart = [options.part] if options.part else list(PARTS), options.heart
+    if heart is not None:
+        try:
+            sites.sites(sites.HEART, heart)
+        except FileNotFoundError as error:
+            parser.error(str(error))
     for name in ("OPENBLAS_NUM_THREADS", "OMP_NUM_THREADS", "FABRIC_FL_THREADS"):
         os.environ[name] = "1"  # One process per core; the spawned processes inherit this.
     began = time.monotonic()
     with ProcessPoolExecutor(os.cpu_count(), multiprocessing.get_context("spawn")) as processes:
-        for name in [part] if part else PARTS:
-            print(write(name, PARTS[name](processes)))
+        for name in parts:
+            print(write(name, PARTS[name](processes, heart)))
     print(f"{time.monotonic() - began:.0f} s", file=sys.stderr)
 
 
@@ -104,10 +112,18 @@ def _format_attack_cell(attacked: Sequence[Attacked]) -> str:
     return " · ".join([accuracy, *success, f"{fmean([simulated.pay for simulated in attacked]):.2f}"])
 
 
-PARTS: Mapping[str, Callable[[Executor], Iterable[str]]] = {
-    "shapley": shapley.comparison,
-    "idling": idling.comparison,
-    "goals": lambda processes: [*fairness(processes, SEED), "", *robustness(processes, ATTACK_SEEDS, ROUNDS)],
+def _without(heart: Path | None) -> list[str]:
+    """Return the lines that say that the heart data are missing from a table; none if their folder was named."""
+    return [] if heart else ["The heart data are left out, because no folder was named with `HEART=FOLDER`.", ""]
+
+
+PARTS: Mapping[str, Callable[[Executor, Path | None], Iterable[str]]] = {
+    "shapley": lambda processes, _: shapley.comparison(processes),
+    "idling": lambda processes, _: idling.comparison(processes),
+    "sites": lambda processes, heart: [*natural.comparison(processes, heart), *_without(heart)],
+    "lengthening": lambda processes, _: lengthening.comparison(processes),
+    "rules": lambda processes, heart: [*rule_costs.comparison(processes, heart), *_without(heart)],
+    "goals": lambda processes, _: [*fairness(processes, SEED), "", *robustness(processes, ATTACK_SEEDS, ROUNDS)],
 }
 
 if __name__ == "__main__":

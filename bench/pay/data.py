@@ -108,12 +108,14 @@ def divided(
     return [examples.take(random.permutation(part)) for part in parts], examples.take(unseen)
 
 
-def skewed_by_class(classes: np.ndarray, order: np.ndarray, count: int, random: np.random.Generator) -> list[list[int]]:
-    """Split records among `count` organisations, each class in Dirichlet(0.5) proportions, so that sizes differ too."""
+def skewed_by_class(
+    classes: np.ndarray, order: np.ndarray, count: int, random: np.random.Generator, concentration: float = 0.5
+) -> list[list[int]]:
+    """Split records among `count` organisations, each class in Dirichlet proportions, so that sizes differ too."""
     parts: list[list[int]] = [[] for _ in range(count)]
     for class_ in np.unique(classes):
         members = order[classes[order] == class_]
-        ends = np.rint(np.cumsum(random.dirichlet([0.5] * count)) * len(members)).astype(int)
+        ends = np.rint(np.cumsum(random.dirichlet([concentration] * count)) * len(members)).astype(int)
         for part, chosen in zip(parts, np.split(members, ends[:-1]), strict=True):
             part.extend(chosen)
     least = 20  # so that every organisation can train and measure

@@ -128,10 +128,27 @@ def train(table: Table, setting: Setting, how: str, forge: Forge | None, index: 
     random = np.random.default_rng([SEED, index, zlib.crc32(f"{table.name} {setting} {how}".encode())])
     data, (parts, holdouts, _) = load(table)[0], divide(table, how, setting.sizes[index % 2], random)
     network, rate = Network(data, 16 * (index // 2 % 2), is_tanh=True), 0.02 if table.is_regression else 0.1
-    training, weights, count = Stack.of([parts]), network.initial(random), len(parts)
+    weights = network.initial(random)
     if setting.is_trained:
         earlier = Examples(data.x, data.y).take(random.integers(len(data.y), size=160))
         weights += network.train(weights[None], Stack.of([[earlier]]), rate, 30, random)[0, 0]
+    return federate(network, weights, parts, holdouts, rate, random, setting=setting, forge=forge, rounds=rounds)
+
+
+def federate(
+    network: Network,
+    weights: np.ndarray,
+    parts: Sequence[Examples],
+    holdouts: Sequence[Examples],
+    rate: float,
+    random: np.random.Generator,
+    *,
+    setting: Setting = SETTINGS["defaults"],
+    forge: Forge | None = None,
+    rounds: int = ROUNDS,
+) -> Run:
+    """Simulate a task from the first model `weights`, in which each member trains on its part for 1 or 2 epochs."""
+    training, count = Stack.of([parts]), len(parts)
     shares = np.minimum(training.sizes[0], MAX_WEIGHT_RATIO * np.median(training.sizes))
     state, epochs = setting.server.init(weights.astype(np.float64)), int(random.integers(1, 3))
     models, selected, sent = [weights], [], []
@@ -207,11 +224,13 @@ def tables(results: Sequence[Result]) -> Iterator[str]:
     tested = [each for each in results if each.setting != MOMENTUM]
     rows = {f"trains once, then sends {sent}": [each for each in tested if each.sent == sent] for sent in FORGED}
     rows["is honest, as are all others"] = [each for each in tested if each.sent is None]
-    rows["the same, with server momentum"] = [each for each in results if (each.setting, each.sent) == (MOMENTUM, None)]
     yield from markdown_table_lines(
         "Pay for training, divided by an honest member's, and the share of tasks with a report:",
-        ("a member that", "tasks", "paid", "with a hold", "reported"),
-        ((name, str(len(some)), *_pay_cells(some), _reported(some)) for name, some in rows.items()),
+        ("a member that", "tasks", "paid", "reported"),
+        (
+            (name, str(len(some)), _mean([each.paid for each in some if each.sent]), _reported(some))
+            for name, some in rows.items()
+        ),
     )
     yield from markdown_table_lines(
         "Honest tasks with a false alarm, and what a noisy replay would keep under a hold, on known and unseen tables:",
@@ -220,10 +239,8 @@ def tables(results: Sequence[Result]) -> Iterator[str]:
     )
 
 
-def _pay_cells(results: Sequence[Result]) -> tuple[str, str]:
-    if results[0].sent is None:
-        return "", ""
-    return f"{fmean(each.paid for each in results):.2f}", f"{fmean(each.kept for each in results):.2f}"
+def _mean(payments: Sequence[float]) -> str:
+    return f"{fmean(payments):.2f}" if payments else ""
 
 
 def _reported(results: Sequence[Result]) -> str:
@@ -233,4 +250,4 @@ def _reported(results: Sequence[Result]) -> str:
 def _setting_cells(results: Sequence[Result]) -> Iterator[str]:
     halves = [[each for each in results if each.table in some] for some in (TABLES, UNSEEN)]
     yield from (_reported([each for each in half if each.sent is None]) for half in halves)
-    yield from (_pay_cells([each for each in half if each.sent == REPLAY])[1] for half in halves)
+    yield from (_mean([each.kept for each in half if each.sent == REPLAY]) for half in halves)

@@ -67,6 +67,11 @@ class Network:
             losses = (np.logaddexp(0, outputs) - y * outputs if self._kind == "binary" else (outputs - y) ** 2)[..., 0]
         return losses.mean(-1, dtype=np.float64)
 
+    def accuracy(self, weights: np.ndarray, x: np.ndarray, y: np.ndarray) -> float:
+        """Return the share of the examples that one classifier gets right."""
+        outputs = self._forward(weights, x)[0]
+        return float(np.mean((outputs > 0) == y if self._kind == "binary" else outputs.argmax(-1) == y.argmax(-1)))
+
     def gradient(self, weights: np.ndarray, x: np.ndarray, y: np.ndarray, counts: np.ndarray) -> np.ndarray:
         """Return the gradient of the weighted sum of the examples' losses; `counts` has each example's weight."""
         outputs, kernels, inputs = self._forward(weights, x)

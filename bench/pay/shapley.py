@@ -22,6 +22,8 @@ from fabric_fl.reporting.score_findings import ScoreFindings, score_findings
 
 SEED, ROUNDS = 2027, 20
 MERIT, STANDING, SHAPLEY, AGAIN = "`merit`", "`standing`", "exact Shapley", "exact Shapley, another seed"
+KINDS = {"zero": "zero", "nothing new": "copies", "harmful": "harmful", "unrelated": "unrelated"}
+"""The fields of `IdleRounds`, by the headings of their columns."""
 
 
 class Case(NamedTuple):
@@ -82,7 +84,7 @@ class Paid:
     Attributes:
         case: The name of the simulated scenario.
         shares: For each rule's name, the members' shares of the reward budget.
-        findings: fabric-fl's warnings about the task, such as that a member's updates were copied.
+        findings: fabric-fl's warnings about the task, such as that a member's updates were harmful.
     """
 
     table: Table
@@ -217,7 +219,7 @@ def misplaced(shares: np.ndarray, target: np.ndarray) -> float:
 
 
 _RULES = (MERIT, STANDING, SHAPLEY)
-_REPORTS = ("zero", "copies", "harmful", "unrelated", "named at all", "members not told apart")
+_REPORTS = (*KINDS, "named at all", "members not told apart")
 
 
 def _has_faulty_member(case: Case) -> bool:
@@ -278,7 +280,7 @@ def _finding_rate_cells(tasks: Sequence[Paid], members: int | None) -> Iterator[
     """
     names = task_of("merit", 6, 1).trainers[:members]
     idle = [[rounds for name, rounds in paid.findings.idle.items() if name in names] for paid in tasks]
-    for kind in ("zero", "copies", "harmful", "unrelated"):
+    for kind in KINDS.values():
         yield f"{fmean(any(getattr(rounds, kind) for rounds in some) for some in idle):.0%}"
     yield f"{fmean(any(name in paid.findings.reasons for name in names) for paid in tasks):.0%}"
     yield f"{fmean(paid.findings.indistinct is not None for paid in tasks):.0%}"

@@ -114,9 +114,14 @@ def simulate(
     problem: Problem, members: Sequence[Member], *, rounds: int, seed: int, rule: Mapping[str, str | int] | None = None
 ) -> Outcome:
     """Run a task in which all members train, validate and score; return their payments and the final model."""
-    shm = Path("/dev/shm")  # thousands of small files need no disk
-    with tempfile.TemporaryDirectory(dir=shm if shm.is_dir() else None, prefix="fabric-fl-pay-") as folder:
+    with scratch_folder() as folder:
         return _Consortium(problem, members, rounds, seed, rule or {"rule": "none"}, Path(folder)).run()
+
+
+def scratch_folder() -> tempfile.TemporaryDirectory[str]:
+    """Return a temporary folder, if possible in memory, because thousands of small files need no disk."""
+    shm = Path("/dev/shm")
+    return tempfile.TemporaryDirectory(dir=shm if shm.is_dir() else None, prefix="fabric-fl-pay-")
 
 
 class _Consortium:

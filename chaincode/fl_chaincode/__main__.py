@@ -48,7 +48,7 @@ def check_rules(package_id: str, environ: Mapping[str, str]) -> None:
         ConfigError: The members have approved other rules under this ID.
     """
     label = package_id.partition(":")[0]
-    named, installed = label.rpartition("_")[2], release.version_of(release.rules_digest())
+    named, installed = release.version_in(package_id), release.version_of(release.rules_digest())
     # `fabric-fl network up` of releases up to 0.3.0 labels all code 1.0, so that label cannot be for this release.
     if named == "1.0" and _STARTED_BY_UP in environ:
         raise ConfigError(

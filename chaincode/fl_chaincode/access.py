@@ -7,8 +7,8 @@ is checked as well.
 from fl_chaincode.args import MSP_ID, quote_safely
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.records import ACTIVE, SUSPENDED, Consortium, Participant
-from fl_chaincode.state import KeyReader
+from fl_chaincode.records import ACTIVE, CONSORTIUM, SUSPENDED, Consortium, Dismissal, Participant
+from fl_chaincode.state import KeyReader, Writer
 
 
 def check_certificate(caller: Caller) -> None:
@@ -38,14 +38,27 @@ def require_active(organisation: str, participant: Participant | None) -> None:
         raise FLError("FL-PARTICIPANT-INACTIVE", f"{organisation} is {participant.status}")
 
 
-def check_owner(state: KeyReader, organisation: str) -> None:
+def check_owner(state: Writer, organisation: str) -> None:
     """Reject an organisation that may not spend its tokens, because it is unregistered or suspended.
 
-    A withdrawn organisation may: it keeps what it earned, and rounds in which it took part may still pay it.
+    One that has withdrawn or was dismissed may, unless a majority has suspended it too: it keeps what it earned, and
+    rounds in which it took part may still pay it.
     """
     participant = state.get(Participant, organisation)
-    if participant is None or participant.status == SUSPENDED:
+    if participant is None or (participant.status == SUSPENDED and not _is_only_dismissed(state, participant)):
         require_active(organisation, participant)
+    elif is_frozen(state, participant):
+        raise FLError("FL-TOKEN-FROZEN", f"{organisation} has withdrawn, but the consortium has frozen its tokens")
+
+
+def is_frozen(state: Writer, participant: Participant) -> bool:
+    """Return whether a majority has frozen an organisation's tokens, by suspending it."""
+    return participant.suspended_by == CONSORTIUM and not _is_only_dismissed(state, participant)
+
+
+def _is_only_dismissed(state: Writer, participant: Participant) -> bool:
+    can_be = participant.suspended_by == CONSORTIUM and state.has_level(1)
+    return can_be and state.get(Dismissal, participant.msp_id) is not None
 
 
 def consortium(state: KeyReader) -> Consortium:

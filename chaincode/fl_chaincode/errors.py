@@ -28,10 +28,13 @@ HELP: Mapping[str, str] = MappingProxyType(
         "FL-CONSORTIUM-UNKNOWN": "Call consortium:Init once before anything that needs the consortium.",
         "FL-CONSORTIUM-OUTSIDE": "Only an organisation of the consortium can do this; consortium:Read lists them.",
         "FL-CONSORTIUM-SMALL": "A consortium needs at least two members: add another one first.",
+        "FL-MOTION-LIMIT": "Your vote stays as it is. The other members decide this motion.",
         "FL-MOTION-UNKNOWN": "Check the motion's request_id; consortium:Motions lists what was proposed.",
         "FL-MOTION-VOID": "The motion is already carried or cannot take effect: check it and its subject.",
         "FL-PARTICIPANT-UNKNOWN": "Have the organisation register: participants:Register.",
         "FL-PARTICIPANT-INACTIVE": "The organisation's participation is suspended or has ended: have it reinstated.",
+        "FL-PARTICIPANT-DISMISSED": "Ask a member for a new invitation, and join under another name.",
+        "FL-PARTICIPANT-LIMIT": "Ask the members to vote to reinstate the organisation. The count then starts again.",
         "FL-PARTICIPANT-STATUS": (
             "Only the consortium can reinstate an organisation that it suspended. A withdrawal cannot be undone."
         ),
@@ -121,6 +124,7 @@ HELP: Mapping[str, str] = MappingProxyType(
         "FL-SETTLE-ORDER": "Settle the earlier round first: scores add up in the order of the rounds.",
         "FL-SCORE-UNUSED": "This task is not scored: attest without a score commitment.",
         "FL-TOKEN-INPUT": "Name only unspent token entries of the paying organisation; tokens:Entries lists them.",
+        "FL-TOKEN-FROZEN": "A majority of the consortium releases the tokens by voting to reinstate their owner.",
         "FL-TOKEN-FUNDS": "The named entries do not cover the amount: name more of them.",
         "FL-TOKEN-ALLOWANCE": "The owner has approved less than that: tokens:Allowance shows what is left.",
         "FL-TOKEN-EXPECTED": "The allowance has changed: read tokens:Allowance, then approve again.",

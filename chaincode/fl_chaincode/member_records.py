@@ -1,5 +1,6 @@
 """The ledger records of governance: consortium, motions, participants, stores, declarations and privacy budgets."""
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Self
@@ -8,11 +9,18 @@ from fl_chaincode.codec import Record
 from fl_chaincode.governance import privacy_accountant
 
 ACTIVE, SUSPENDED, WITHDRAWN = "active", "suspended", "withdrawn"
+ORGANISATION, CONSORTIUM = "organisation", "consortium"  # who has suspended a participant
 ADD, REMOVE, SUSPEND, REINSTATE, CANCEL = "add", "remove", "suspend", "reinstate", "cancel"
 ADMIT, DISMISS, ORDERERS = "admit", "dismiss", "orderers"
 ON_THE_CHANNEL = (ADMIT, DISMISS, ORDERERS)
 """Motions that change the channel, and so also need administrators' signatures on a configuration update."""
 MOTIONS = (ADD, REMOVE, SUSPEND, REINSTATE, CANCEL, *ON_THE_CHANNEL)
+_MAX_ID_STEM = 56  # characters of a motion's usual request_id, before its number
+
+
+def usual_request_id(kind: str, subject: str) -> str:
+    """Return the ID that programs give the first motion of a kind and subject. Later ones add ``-2``, ``-3``, …."""
+    return re.sub("[^a-z0-9]+", "-", f"{kind}-{subject}".lower())[:_MAX_ID_STEM]
 
 
 @dataclass(frozen=True)
@@ -31,6 +39,14 @@ class Consortium(Record):
     def majority(self) -> int:
         """The smallest number of votes that is more than half of the members."""
         return len(self.organisations) // 2 + 1
+
+    def count(self, votes: Iterable[str]) -> int:
+        """Return how many of these voters are members now."""
+        return sum(voter in self.organisations for voter in votes)
+
+    def is_majority(self, votes: Iterable[str]) -> bool:
+        """Return whether more than half of the present members are among these voters."""
+        return self.count(votes) >= self.majority
 
     def changed(self, organisations: Iterable[str]) -> Self:
         """Return a copy of the record with `organisations` as the members, and with one more change counted."""
@@ -70,7 +86,8 @@ class Participant(Record):
     """``participant/<msp>``: ``{"msp_id","name","description","roles":[role],"status","suspended_by":…|null}``.
 
     It also has ``"contact"`` if the organisation has given one. The roles are those of the certificate that registered,
-    for information only: each call is checked against its own certificate.
+    for information only: each call is checked against its own certificate. A withdrawn organisation has
+    ``"suspended_by":"consortium"`` while its tokens are frozen.
     """
 
     PREFIX = "participant"
@@ -84,6 +101,57 @@ class Participant(Record):
     status: str  # active | suspended | withdrawn
     suspended_by: str | None = None  # organisation | consortium, while it is suspended
     contact: str | None = None
+
+
+@dataclass(frozen=True)
+class ChangedProfile(Record):
+    """``profile/<msp>``: the profile of an organisation that has changed it often, under a key that no decision reads.
+
+    ``{"msp_id","name","description","roles":[role],"contact":…|null}``
+
+    Queries show these fields in the organisation's participant record, in place of those that are stored there.
+    """
+
+    PREFIX = "profile"
+    KEY = ("msp_id",)
+
+    msp_id: str
+    name: str
+    description: str
+    roles: tuple[str, ...]
+    contact: str | None
+
+    def applied_to(self, participant: Participant) -> Participant:
+        """Return the organisation's participant record with this profile."""
+        return replace(participant, **vars(self))
+
+
+@dataclass(frozen=True)
+class Tally(Record):
+    """``tally/<msp>/<subject>``: how often an organisation has made a limited change: ``{"msp_id","subject","count"}``.
+
+    `subject` is ``profile``, ``reinstatement``, or the key of a motion against the organisation.
+    """
+
+    PREFIX = "tally"
+    KEY = ("msp_id", "subject")
+
+    msp_id: str
+    subject: str
+    count: int
+
+
+@dataclass(frozen=True)
+class Dismissal(Record):
+    """``dismissal/<msp>``: marks an organisation that a majority has dismissed, but not suspended: ``{"msp_id"}``.
+
+    It may still dispose of its tokens. If it has not registered, it cannot do so unless it is admitted again.
+    """
+
+    PREFIX = "dismissal"
+    KEY = ("msp_id",)
+
+    msp_id: str
 
 
 @dataclass(frozen=True)

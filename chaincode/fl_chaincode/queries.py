@@ -15,7 +15,9 @@ from fl_chaincode import args, canonical
 from fl_chaincode.args import Fields
 from fl_chaincode.codec import Record
 from fl_chaincode.errors import FLError
+from fl_chaincode.governance import participants
 from fl_chaincode.record_types import KINDS
+from fl_chaincode.records import Participant
 from fl_chaincode.responses import KeyedRecord, RecordHistory, RecordPage, RecordVersion
 from fl_chaincode.state import Reader, key_range
 
@@ -70,6 +72,8 @@ def read(state: Reader, key: str) -> Any:
     data = state.value(key)
     if data is None:
         raise FLError("FL-RECORD-UNKNOWN", f"there is no record {key}")
+    if key.startswith(f"{Participant.PREFIX}/"):
+        return participants.with_profile(state, Participant.decode(data))
     return canonical.decode(data)
 
 
@@ -137,6 +141,8 @@ def _collect_page(
                 return records, key
             compared += 1
             record = kind.decode(data)
+            if isinstance(record, Participant):
+                record = participants.with_profile(state, record)
             if _record_matches_filters(record, request.where):
                 records.append({"key": key, "record": record})
     return records, None

@@ -39,3 +39,8 @@ def rules_digest() -> str:
 def version_of(digest: str) -> str:
     """Return the version of the chaincode's definition for rules of this release that have this digest."""
     return f"{RELEASE}+{digest[:32]}"
+
+
+def version_in(package_id: str) -> str:
+    """Return the version in a chaincode package's label or ID, such as ``fl_0.5.0+15550f94…:8a1c…``."""
+    return package_id.partition(":")[0].rpartition("_")[2]

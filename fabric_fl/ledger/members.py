@@ -2,29 +2,31 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from itertools import chain, count
 from typing import Any
 
 from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, parsed
+from fl_chaincode.member_records import usual_request_id
 from fl_chaincode.records import (
     ACTIVE,
     ADD,
     CANCEL,
+    CONSORTIUM,
     DISMISS,
     REINSTATE,
     REMOVE,
+    SUSPEND,
+    WITHDRAWN,
     Budget,
     Charge,
     Consortium,
     Declaration,
+    Dismissal,
     Motion,
     Participant,
     StoreAddress,
 )
-
-_MAX_ID_STEM = 56  # characters of a request_id, before its number
 
 
 class MemberCalls(ContractCalls):
@@ -72,15 +74,19 @@ class MemberCalls(ContractCalls):
         If a motion of this kind and subject is still open, or has passed and is still in effect, its ID is returned.
         Otherwise a new ID is derived from the kind and subject, so that two organisations that vote first at the same
         moment get the same ID.
+
+        The subject of a motion cannot divert or split the votes: its own vote does not count in the choice between open
+        motions, and a dismissal with an attachment is passed over, because a vote without it would be rejected.
         """
         motions = {motion.request_id: motion for motion in self.motions()}
         same = [motion for motion in motions.values() if (motion.kind, motion.subject) == (kind, subject)]
+        same = [motion for motion in same if kind != DISMISS or motion.attachment is None]
         still_open = [motion for motion in same if not motion.carried]
         if still_open:
-            return min(still_open, key=lambda motion: (-len(motion.votes), motion.request_id)).request_id
+            return min(still_open, key=lambda motion: (-len({*motion.votes} - {subject}), motion.request_id)).request_id
         if same and self._motion_still_in_effect(kind, subject):
             return same[-1].request_id
-        about = re.sub("[^a-z0-9]+", "-", f"{kind}-{subject}".lower())[:_MAX_ID_STEM]
+        about = usual_request_id(kind, subject)
         return next(name for name in chain([about], (f"{about}-{n}" for n in count(2))) if name not in motions)
 
     def oppose_motion(self, request_id: str) -> Motion:
@@ -90,10 +96,28 @@ class MemberCalls(ContractCalls):
     def _motion_still_in_effect(self, kind: str, subject: str) -> bool:
         """Return whether a passed governance motion, such as a suspension, has not been reversed since."""
         if kind == DISMISS:
-            return all(each.status != ACTIVE for each in self.participants() if each.msp_id == subject)
+            own = [each for each in self.participants() if each.msp_id == subject]
+            is_out = all(each.status == WITHDRAWN or each.suspended_by == CONSORTIUM for each in own)
+            return is_out and subject not in self.consortium().organisations
         if kind in (ADD, REMOVE):
             return (subject in self.consortium().organisations) == (kind == ADD)
-        return kind == CANCEL or (self.participant(subject).status == ACTIVE) == (kind == REINSTATE)
+        if kind == SUSPEND:
+            return self._has_frozen_tokens(subject)
+        if kind == REINSTATE:
+            return self.participant(subject).suspended_by is None
+        return kind == CANCEL or self.participant(subject).status != ACTIVE
+
+    def _has_frozen_tokens(self, msp_id: str) -> bool:
+        """Return whether a majority has suspended a registered organisation, and not reinstated it since."""
+        if self.participant(msp_id).suspended_by != CONSORTIUM:
+            return False
+        try:
+            self._evaluate("records:Read", Dismissal.key_of(msp_id))
+        except LedgerRefused as refusal:
+            if refusal.code != "FL-RECORD-UNKNOWN":
+                raise
+            return True
+        return False
 
     def retract_vote(self, request_id: str) -> Motion:
         """Take back the vote for or against a motion that is not carried yet."""

@@ -34,6 +34,8 @@ def question(kind: str, subject: str) -> str:
 def votes_needed(votes: int, majority: int) -> str:
     """Return a sentence with the number of votes that a motion still needs."""
     missing = majority - votes
+    if missing <= 0:
+        return "These votes are a majority, now that there are fewer members. Voting for it again carries it."
     return "One more vote decides." if missing == 1 else f"{missing} more votes decide."
 
 

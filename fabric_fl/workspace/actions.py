@@ -135,9 +135,23 @@ def _motion_title(motion: Motion) -> str:
 
 def issue(ledger: FLLedger, to: str, amount: int, request_id: str) -> ActionResult[Issue]:
     """Vote to issue new tokens to an organisation. They are issued once a majority of the consortium has voted."""
+    _refuse_second_request(ledger, to, amount, request_id)
     record = ledger.issue(request_id, to, amount)
     state = "issued to " + called(to) if record.issued else "not issued yet"
     return ActionResult(f"{amount} tokens, agreed by " + organisations(record.votes) + ": " + state + ".", record)
+
+
+def _refuse_second_request(ledger: FLLedger, to: str, amount: int, request_id: str) -> None:
+    """Reject a new request for tokens while an equal one only waits to be counted again, as both would be issued."""
+    equal = {each.request_id: each for each in ledger.records(Issue) if (each.to, each.amount) == (to, amount)}
+    for each in equal.values():
+        if request_id not in equal and not each.issued and ledger.consortium().is_majority(each.votes):
+            raise FabricFLError(
+                f"a majority has agreed to these tokens already, in the request {each.request_id}",
+                code="FL-TOKEN-REQUESTED",
+                remedy=f"Agree to it again, which issues them: `fabric-fl tokens issue {to} {amount} --request-id "
+                f"{each.request_id}`.",
+            )
 
 
 def vote_on_order(ledger: FLLedger, buyer: str, order: str, outcome: str) -> ActionResult[Order]:

@@ -119,6 +119,12 @@ class Scenario:
         active = [member for member in members if self.read("participants:Read", member)["status"] == ACTIVE]
         return [self.call(voter, "consortium:Vote", order) for voter in active[: len(members) // 2 + 1]][-1]
 
+    def leave_traces_of_trouble(self) -> None:
+        """Leave the records that no task writes: a tally, an often changed profile, and a dismissal."""
+        for number in range(6):
+            self.call(ORG2, "participants:Update", {"description": f"change {number}"})
+        self.carry("dismiss", "StrangerMSP", "dismissal")
+
     # Tasks and money
 
     def create(self, **changes: Any) -> dict[str, Any]:

@@ -47,8 +47,8 @@ def _organisations(records: Records, model: Model) -> None:
         participant["msp_id"]: (participant["status"], participant["suspended_by"]) for participant in participants
     } == model.status
     assert {
-        participant["msp_id"]: {name: participant.get(name, "") for name in ("name", "description", "contact")}
-        for participant in participants
+        participant["msp_id"]: {name: participant.get(name) or "" for name in ("name", "description", "contact")}
+        for participant in (*participants, *records["profile"])  # A changed profile takes the place of the stored one.
     } == model.profiles
     assert {tuple(consortium["organisations"]) for consortium in records["consortium"]} == {
         tuple(sorted(model.members))

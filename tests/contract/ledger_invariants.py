@@ -125,7 +125,7 @@ def owed_by(change: Change, cause: str) -> list[tuple[str, int]]:
 def states_only_move_forward(change: Change) -> None:
     for key, data in change.writes.items():
         if data is None:
-            assert key.startswith(("token/entry/", "token/lock/")), f"{key} is gone"
+            assert key.startswith(("token/entry/", "token/lock/", "dismissal/", "tally/")), f"{key} is gone"
             continue
         before, after = change.old(key), change.new(key)
         for rank in (rank for kind, rank in RANKS.items() if key.startswith(kind)):

@@ -74,7 +74,7 @@ class Model(Members, Rounds, Pay, Budgets):
         what = (order["to"], order["amount"])
         issue = self.issues.get(order["request_id"], {"what": what, "votes": set(), "done": False})
         require(issue["what"] == what)
-        if issue["done"] or who in issue["votes"]:
+        if issue["done"] or (who in issue["votes"] and not self.majority(issue["votes"])):
             return
         require(order["to"] in self.status)
         votes = issue["votes"] | {who}
@@ -98,7 +98,8 @@ class Model(Members, Rounds, Pay, Budgets):
         if not self.repeated("approval", who, order):
             require(order["spender"] in self.status)
             require(self.allowed.get((who, order["spender"]), 0) == order["expected"])
-            self.allowed[who, order["spender"]] = order["amount"]
+            if order["amount"] != order["expected"]:
+                self.allowed[who, order["spender"]] = order["amount"]
             self.remember("approval", who, order)
 
     def tokens_transferfrom(self, who: str, order: dict[str, Any]) -> None:
@@ -199,6 +200,7 @@ class Model(Members, Rounds, Pay, Budgets):
             require(deal["reference"] == reference)
             return
         require(who != seller and deal["status"] == "open" and self.owner(seller))
+        require(self.status[seller][0] != "suspended")
         deal.update(status="taken", other=who, reference=reference)
         self.wrote = True
 

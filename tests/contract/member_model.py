@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ class Members:
         self.members: set[str] = set()
         self.status: dict[str, tuple[str, str | None]] = {}  # and who suspended it
         self.profiles: dict[str, dict[str, str]] = {}
+        self.only_dismissed: set[str] = set()
+        self.returns: Counter[str] = Counter()  # how often each has ended its own suspension
         self.stores: dict[str, list[str]] = {}  # the present address last
         self.motions: dict[str, dict[str, Any]] = {}
         self.declared: dict[tuple[str, str], list[dict[str, Any]]] = {}  # by organisation and purpose, the oldest first
@@ -35,7 +38,10 @@ class Members:
         return self.status.get(who, ("",))[0] == ACTIVE
 
     def owner(self, who: str) -> bool:
-        return self.status.get(who, ("",))[0] in (ACTIVE, WITHDRAWN)
+        return who in self.status and self.status[who][1] != "organisation" and not self.frozen(who)
+
+    def frozen(self, who: str) -> bool:
+        return self.status[who][1] == "consortium" and who not in self.only_dismissed
 
     def living(self, who: str) -> bool:
         return who in self.status and self.status[who][0] != WITHDRAWN
@@ -74,11 +80,13 @@ class Members:
 
     def participants_reinstate(self, who: str) -> None:
         require(self.living(who) and self.status[who][1] != "consortium")
+        require(self.active(who) or self.returns[who] < 20)
+        self.returns[who] += not self.active(who)
         self.set_status(who, ACTIVE)
 
     def participants_withdraw(self, who: str) -> None:
         require(who in self.status)
-        self.set_status(who, WITHDRAWN)
+        self.set_status(who, WITHDRAWN, "consortium" if self.frozen(who) else None)
 
     # The consortium
 
@@ -95,7 +103,7 @@ class Members:
         motion = self.motions.get(order["request_id"], new)
         require(motion["what"] == (kind, subject))
         signatures = motion["signatures"] | ({who: order["signature"]} if "signature" in order else {})
-        if motion["carried"] or who in motion["votes"]:
+        if motion["carried"] or (who in motion["votes"] and not self.majority(motion["votes"])):
             self.wrote = signatures != motion["signatures"]
             motion["signatures"] = signatures
             return
@@ -134,15 +142,19 @@ class Members:
             require(subject in self.members and len(self.members) > 2)
             self.members.remove(subject)
         elif kind == "suspend":
-            require(self.living(subject) and self.status[subject][1] != "consortium")
-            self.set_status(subject, SUSPENDED, "consortium")
+            require(subject in self.status and not self.frozen(subject))
+            self.set_status(subject, SUSPENDED if self.living(subject) else WITHDRAWN, "consortium")
+            self.only_dismissed.discard(subject)
         elif kind == "reinstate":
-            require(self.living(subject) and not self.active(subject))
-            self.set_status(subject, ACTIVE)
+            require(subject in self.status and self.status[subject][1] is not None)
+            self.set_status(subject, ACTIVE if self.living(subject) else WITHDRAWN)
+            self.only_dismissed.discard(subject)
+            self.returns[subject] = 0
         elif kind == "dismiss":
             require(subject not in self.members or len(self.members) > 2)
             self.members.discard(subject)
-            if self.living(subject):
+            if self.living(subject) and not self.frozen(subject):
+                self.only_dismissed.add(subject)
                 self.set_status(subject, SUSPENDED, "consortium")
         elif kind == "cancel":
             self.end_by_force(subject)

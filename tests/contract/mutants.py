@@ -37,7 +37,12 @@ TOKENS = (
         "for spent in held:\n        state.d",
         "for spent in held[1:]:\n        state.d",
     ),
-    Mutant("one organisation votes twice for an issue", "economy.tokens", " or caller.msp_id in votes", ""),
+    Mutant(
+        "one organisation votes twice for an issue",
+        "economy.tokens",
+        "frozenset((*votes, caller.msp_id))",
+        "(*votes, *[caller.msp_id] * 2)",
+    ),
     Mutant(
         "a repeated transfer pays again",
         "economy.tokens",
@@ -62,8 +67,8 @@ MARKET = (
     Mutant(
         "a taken offer is taken away",
         "economy.offers",
-        "    _check_status(offer, OPEN)\n    access.check_owner",
-        "    access.check_owner",
+        "    _check_status(offer, OPEN)\n    # A seller",
+        "    # A seller",
     ),
     Mutant(
         "one party alone cancels",
@@ -92,7 +97,8 @@ MEMBERS = (
         '    if False:\n        raise FLError("FL-PARTICIPANT-STATUS"',
     ),
     Mutant("a store's address counts as a former one", "governance.stores", " and url != change.url", ""),
-    Mutant("whom to call is never written", "governance.participants", "return contact or None", "return None"),
+    Mutant("whom to call is never written", "governance.participants", "else change.contact or None", "else None"),
+    Mutant("a repeated vote is written again", "training.rounds", "if not state.has_level(1) or", "if True or"),
     Mutant("a vote that is taken back stays", "governance.motions", "if voter != organisation)", "if voter)"),
 )
 DECLARATIONS = (

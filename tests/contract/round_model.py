@@ -326,8 +326,8 @@ class Rounds:
         task = self.tasks[name]
         there = task["rounds"][number - 1]["validators"] if number <= len(task["rounds"]) else ()
         require(who in task["spec"]["validators"] or who in there)
+        self.wrote = task["votes"].get((number, kind, attempt, who)) != blamed
         task["votes"][number, kind, attempt, who] = blamed  # a validator may vote ahead
-        self.wrote = True  # blind: whatever stood there
 
     def rounds_seal(self: Model, _who: str, name: str, number: int) -> None:
         task, round_ = self.find(name, number)

@@ -114,6 +114,34 @@ def not_enough_funds() -> tuple:
     return scenario, ORG1, "tokens:Transfer", order([scenario.mint(ORG1, 1)], amount=2)
 
 
+def after_ten_changes_of_mind() -> tuple:
+    scenario, motion = Scenario(), {"request_id": "m", "kind": "suspend", "subject": ORG1}
+    for _ in range(5):
+        scenario.call(ORG1, "consortium:Vote", motion)
+        scenario.call(ORG1, "consortium:Retract", "m")
+    return scenario, ORG1, "consortium:Vote", motion
+
+
+def after_twenty_pauses() -> tuple:
+    scenario = Scenario()
+    for function in ["Suspend", "Reinstate"] * 20 + ["Suspend"]:
+        scenario.call(ORG1, f"participants:{function}")
+    return scenario, ORG1, "participants:Reinstate"
+
+
+def dismissed_newcomer() -> tuple:
+    scenario = Scenario()
+    scenario.carry("dismiss", ORG4)
+    return scenario, ORG4, "participants:Register", {"name": "x"}
+
+
+def frozen_after_withdrawal() -> tuple:
+    scenario, entry = rich()
+    scenario.carry("suspend", ORG1)
+    scenario.call(ORG1, "participants:Withdraw")
+    return scenario, ORG1, "tokens:Transfer", order([entry])
+
+
 def unopened() -> tuple:
     return committed(), ORG1, "rounds:Settle", TASK, 1
 
@@ -312,10 +340,13 @@ CALLS = {
     "FL-CONSORTIUM-UNKNOWN": lambda: (without_consortium(), ORG1, "consortium:Read"),
     "FL-CONSORTIUM-OUTSIDE": lambda: (Scenario(), ORG4, "consortium:Init"),
     "FL-CONSORTIUM-SMALL": two_members,
+    "FL-MOTION-LIMIT": after_ten_changes_of_mind,
     "FL-MOTION-UNKNOWN": lambda: (Scenario(), ORG1, "consortium:Motion", "m"),
     "FL-MOTION-VOID": nothing_to_decide,
     "FL-PARTICIPANT-UNKNOWN": lambda: (fresh(), ORG4, "updates:Submit", TASK, 1, H("c")),
     "FL-PARTICIPANT-INACTIVE": suspended,
+    "FL-PARTICIPANT-DISMISSED": dismissed_newcomer,
+    "FL-PARTICIPANT-LIMIT": after_twenty_pauses,
     "FL-PARTICIPANT-STATUS": withdrawn,
     "FL-DECLARATION-UNKNOWN": lambda: create(purpose="sepsis"),
     "FL-DECLARATION-NUMBER": lambda: (Scenario(), ORG1, "declarations:Submit", declaration(number=2)),
@@ -422,6 +453,7 @@ CALLS = {
     "FL-SETTLE-ORDER": settled_out_of_order,
     "FL-SCORE-UNUSED": not_scored,
     "FL-TOKEN-INPUT": lambda: (Scenario(), ORG1, "tokens:Transfer", order([H("x")])),
+    "FL-TOKEN-FROZEN": frozen_after_withdrawal,
     "FL-TOKEN-FUNDS": not_enough_funds,
     "FL-TOKEN-ALLOWANCE": lambda: (Scenario(), ORG1, "tokens:TransferFrom", SPENT),
     "FL-TOKEN-EXPECTED": lambda: (

@@ -80,9 +80,11 @@ def test_a_withdrawal_cannot_be_undone_by_the_member_or_the_consortium(scenario)
         scenario.refused("FL-PARTICIPANT-STATUS", ORG3, function)
     scenario.refused("FL-PARTICIPANT-STATUS", ORG3, "participants:Update", {"name": "again"})
     assert scenario.call(ORG3, "participants:Register", {"name": "again"})["status"] == "withdrawn"
-    for kind in ("suspend", "reinstate"):
-        scenario.call(ORG1, "consortium:Vote", order(kind, ORG3, kind))
-        scenario.refused("FL-PARTICIPANT-STATUS", ORG2, "consortium:Vote", order(kind, ORG3, kind))
+    scenario.call(ORG1, "consortium:Vote", order("reinstate", ORG3, "back"))
+    scenario.refused("FL-PARTICIPANT-STATUS", ORG2, "consortium:Vote", order("reinstate", ORG3, "back"))
+    for kind in ("suspend", "reinstate"):  # They freeze and release its tokens.
+        scenario.carry(kind, ORG3, kind)
+        assert scenario.read("participants:Read", ORG3)["status"] == "withdrawn"
     scenario.refused("FL-PARTICIPANT-INACTIVE", ORG1, "tasks:Create", specification())
 
 

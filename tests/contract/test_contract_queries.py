@@ -44,6 +44,7 @@ def everything() -> Market:
     for who in THREE:
         market.call(who, "scores:Open", "merit", 1, market.score_opening(who, 1, scores, "merit") | {"new": scores})
     market.call(ORG1, "rounds:Settle", "merit", 1)
+    market.leave_traces_of_trouble()
     call_everything(market)
     market.call(ORG1, "offers:Make", market.sale(request_id="open", amount=1))
     return market

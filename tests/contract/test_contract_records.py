@@ -101,6 +101,7 @@ def state() -> dict[str, bytes]:
     order = {"request_id": "x", "inputs": [entry["id"]], "to": ORG1, "amount": 1}
     change = scenario.call(ORG1, "tokens:Transfer", order)["outputs"][1]
     trade(scenario, change)
+    scenario.leave_traces_of_trouble()
     return dict(scenario.ledger.state().scan("a", "z"))
 
 

@@ -34,10 +34,11 @@ def test_a_vote_is_recorded_under_its_kind_and_attempt(scenario):
     assert answer == {**about, "refused": {}}
 
 
-def test_a_vote_reads_only_the_immutable_task_and_the_voters_own_record(scenario):
+def test_a_vote_reads_only_the_immutable_task_and_the_voters_own_records(scenario):
     transaction = scenario.endorse(ORG2, "rounds:Vote", TASK, 1, "abort", 1)
-    assert sorted(transaction.state.reads) == ["participant/Org2MSP", "task/t1"]
-    assert list(transaction.state.writes) == ["vote/t1/00000001/abort/00000001/Org2MSP"]
+    vote = "vote/t1/00000001/abort/00000001/Org2MSP"
+    assert sorted(transaction.state.reads) == ["participant/Org2MSP", "rules/1", "task/t1", vote]
+    assert list(transaction.state.writes) == [vote]
 
 
 def test_an_organisation_that_is_no_validator_of_the_task_does_not_vote():

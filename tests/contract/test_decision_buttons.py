@@ -197,6 +197,35 @@ def test_a_member_can_propose_to_remove_or_suspend_another(pages, market):
     assert person.decisions(f"/participants/{ORG3}") == []  # nobody votes on itself
 
 
+def test_pages_show_a_profile_however_often_it_has_changed(pages, market):
+    for number in range(1, 9):
+        market.call(ORG2, "participants:Update", {"name": f"Clinic {number}", "description": f"Ward {number}"})
+    pages.follow()
+    person = Visitor(pages)
+    assert "Clinic 8" in person.read("/members").said
+    assert "Ward 8" in person.read(f"/participants/{ORG2}").said
+
+
+def test_a_member_can_propose_to_release_the_frozen_tokens_of_one_that_has_withdrawn(pages, market):
+    market.carry("suspend", ORG4, "out")
+    market.call(ORG4, "participants:Withdraw")
+    pages.follow()
+    person = Visitor(pages)
+    assert "Shall the frozen tokens of Org4MSP be released?" in person.read(f"/participants/{ORG4}").said
+    (release,) = [form for form in person.decisions(f"/participants/{ORG4}") if form[0] == "/decide/vote"]
+    assert "Reinstate Org4MSP: for it are Org3MSP; no majority yet." in person.press(*release)
+
+
+def test_a_vote_can_be_repeated_once_the_votes_are_a_majority_of_fewer_members(pages, market):
+    market.call(ORG3, "consortium:Vote", {"request_id": "out", "kind": "suspend", "subject": ORG4})
+    market.carry("remove", ORG2)
+    pages.follow()
+    person = Visitor(pages)
+    assert "Voting for it again carries it." in person.read("/members").said
+    again = next(form for form in person.decisions("/members") if form[0] == "/decide/vote")
+    assert "Suspend Org4MSP: for it are Org1MSP, Org3MSP; carried." in person.press(*again)
+
+
 def test_leave_page_says_which_data_remain_before_the_organisation_leaves(pages, market):
     market.declare(ORG3)
     pages.follow()

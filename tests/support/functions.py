@@ -225,7 +225,7 @@ ROWS: dict[str, QueryRow | WriteRow] = {
         answers("FL-TASK-CROSSING"), {"exchange", "round"}),
     "exchanges:Read": QueryRow(lambda ledger: ledger.exchange("t", 1, 1), (TASK, 1, 1)),
     "rounds:Vote": WriteRow(lambda ledger: ledger.vote("t", 1, "close", 0), (TASK, 1, "close", 0),
-        members(OK, "FL-VALIDATOR-OUTSIDE"), set()),  # blind by design: it is counted by what the round is then
+        members(OK, "FL-VALIDATOR-OUTSIDE"), set()),  # it is counted by what the round is then
     "rounds:Seal": WriteRow(lambda ledger: ledger.seal("t", 1), (TASK, 1),
         anybody("FL-ROUND-VOTES"), {"round", "update", "vote"}),
     "rounds:Commit": WriteRow(lambda ledger: ledger.commit("t", 1), (TASK, 1),

@@ -78,7 +78,8 @@ def approve(state: Writer, caller: Caller, order: ApprovalOrder) -> Approval:
     if allowed.amount != order.expected:
         raise FLError("FL-TOKEN-EXPECTED", f"{order.spender} may spend {allowed.amount} now, not {order.expected}")
     record = Approval(caller.msp_id, order.request_id, order.spender, order.expected, order.amount)
-    state.put(replace(allowed, amount=order.amount))
+    if order.amount != allowed.amount or not state.has_level(1):
+        state.put(replace(allowed, amount=order.amount))
     state.put(record)
     return record
 

@@ -11,8 +11,9 @@ from fl_chaincode.args import Fields, line
 from fl_chaincode.caller import Caller
 from fl_chaincode.economy import disputes, locks
 from fl_chaincode.errors import FLError
+from fl_chaincode.governance import participants
 from fl_chaincode.market_records import CANCELLED, OFFER, OPEN, SETTLED, TAKEN, WITHDRAWN
-from fl_chaincode.records import Ballot, Offer
+from fl_chaincode.records import SUSPENDED, Ballot, Offer
 from fl_chaincode.state import KeyReader, Reader, Writer
 
 SETTLE, CANCEL = "settle", "cancel"
@@ -81,7 +82,10 @@ def take(state: Writer, caller: Caller, seller: str, request_id: str, reference:
     if caller.msp_id == seller:
         raise FLError("FL-MARKET-SELF", f"{seller} is the seller itself")
     _check_status(offer, OPEN)
-    access.check_owner(state, seller)  # a suspended seller could not confirm the payment
+    # A seller that is suspended or dismissed could not confirm the payment.
+    access.check_owner(state, seller)
+    if participants.stored_record(state, seller).status == SUSPENDED:
+        raise FLError("FL-PARTICIPANT-INACTIVE", f"{seller} was dismissed")
     taken = replace(offer, status=TAKEN, buyer=caller.msp_id, reference=reference)
     state.put(taken)
     return taken

@@ -13,6 +13,7 @@ from fl_chaincode.args import Fields
 from fl_chaincode.caller import Caller
 from fl_chaincode.canonical import MAX_INTEGER, H
 from fl_chaincode.errors import FLError
+from fl_chaincode.governance import consortium
 from fl_chaincode.records import Entry, Issue, Participant, Supply, Transfer
 from fl_chaincode.responses import Balance, TotalSupply
 from fl_chaincode.state import KeyReader, Reader, Writer
@@ -65,18 +66,21 @@ def entries_to_spend(what: str, text: str) -> tuple[str, ...]:
 
 
 def issue(state: Writer, caller: Caller, order: IssueOrder) -> Issue:
-    """Vote to issue tokens; the vote that completes the consortium's majority creates them."""
+    """Vote to issue tokens; the vote that completes the consortium's majority creates them.
+
+    A repeated vote counts the votes again, because they may have become a majority of a smaller consortium.
+    """
     members = access.consortium(state)
     access.check_member(members, caller.msp_id)
     stored = state.get(Issue, order.request_id)
     if stored is not None and (stored.to, stored.amount) != (order.to, order.amount):
         raise FLError("FL-CONFLICT", f"the request {order.request_id} issues something else")
     votes = stored.votes if stored else ()
-    if stored is not None and (stored.issued or caller.msp_id in votes):
+    if stored is not None and (stored.issued or not consortium.is_counted(state, members, votes, caller.msp_id)):
         return stored
     check_payee(state, order.to)
-    votes = tuple(sorted((*votes, caller.msp_id)))
-    issued = len([vote for vote in votes if vote in members.organisations]) >= members.majority
+    votes = tuple(sorted(frozenset((*votes, caller.msp_id))))
+    issued = members.is_majority(votes)
     record = Issue(order.request_id, order.to, order.amount, votes, issued)
     if issued:
         supply = _read_total_supply(state) + order.amount

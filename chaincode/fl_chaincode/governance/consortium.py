@@ -29,6 +29,11 @@ def init(state: Writer, caller: Caller, configured: Sequence[str]) -> Consortium
     return stored
 
 
+def is_counted(state: Writer, members: Consortium, votes: Sequence[str], voter: str) -> bool:
+    """Return whether a member's vote has an effect: it is new, or the earlier `votes` have become a majority."""
+    return voter not in votes or (members.is_majority(votes) and state.has_level(1))
+
+
 def read(state: Reader) -> Consortium:
     """Return the members of the consortium."""
     return access.consortium(state)

@@ -8,6 +8,7 @@ removes it from the voter's to-do list, and cannot block it.
 the contract cannot change: they collect the administrators' signatures for the channel's configuration update.
 """
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
@@ -15,7 +16,8 @@ from fl_chaincode import access, args
 from fl_chaincode.args import Fields
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.governance import participants
+from fl_chaincode.governance import consortium, participants, tallies
+from fl_chaincode.member_records import usual_request_id
 from fl_chaincode.records import (
     ADD,
     ADMIT,
@@ -33,6 +35,8 @@ from fl_chaincode.state import Reader, Writer
 from fl_chaincode.training import cancellation
 
 MIN_MEMBERS = 2  # A single member would decide everything.
+MAX_OWN_CHANGES = 10  # So often can a member change its vote on one motion against itself.
+_AGAINST_SUBJECT = (SUSPEND, REMOVE, DISMISS)
 _MAX_ATTACHMENT = 4096  # characters of an attachment, and of a signature with its certificate
 
 
@@ -79,7 +83,8 @@ def motion_order(what: str, text: str) -> MotionOrder:
 def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
     """Vote for a motion; the vote that completes the majority of the consortium carries it out.
 
-    Signatures are still accepted afterwards, because the channel may require more of them than there were votes.
+    Signatures are still accepted afterwards, because the channel may require more of them than there were votes. A
+    repeated vote counts the votes again, because they may have become a majority of a smaller consortium.
     """
     members = access.consortium(state)
     access.check_member(members, caller.msp_id)
@@ -87,18 +92,31 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
     about = (order.kind, order.subject, order.attachment, order.operator)
     if stored is not None and (stored.kind, stored.subject, stored.attachment, stored.operator) != about:
         raise FLError("FL-CONFLICT", f"the motion {order.request_id} is about something else")
+    if stored is None:
+        _check_request_id(state, caller, order)
     votes = stored.votes if stored else ()
     signatures = _with_signature(stored, caller.msp_id, order.signature)
-    if stored is not None and (stored.carried or caller.msp_id in votes):
-        return _put_if_changed(state, stored, replace(stored, signatures=signatures))
-    votes = tuple(sorted((*votes, caller.msp_id)))
-    carried = sum(1 for voter in votes if voter in members.organisations) >= members.majority
+    if stored is not None and (stored.carried or not consortium.is_counted(state, members, votes, caller.msp_id)):
+        return _put_if_changed(state, caller, stored, replace(stored, signatures=signatures))
+    votes = tuple(sorted(frozenset((*votes, caller.msp_id))))
+    carried = members.is_majority(votes)
     against = _other_opponents(stored.against if stored else None, caller.msp_id)
     motion = Motion(order.request_id, *about[:2], votes, carried, against, order.attachment, signatures, order.operator)
     if carried:
         _carry_out(state, members, motion)
-    state.put(motion)
-    return motion
+    return _put_if_changed(state, caller, stored, motion)
+
+
+def _check_request_id(state: Writer, caller: Caller, order: MotionOrder) -> None:
+    """Reject a new motion that takes the ID under which the others would vote against its author.
+
+    Their programs would go on to the next ID, which the author could take as well.
+    """
+    for kind in _AGAINST_SUBJECT:
+        is_taken = re.fullmatch(f"{usual_request_id(kind, caller.msp_id)}(-[0-9]+)?", order.request_id)
+        is_other = (order.kind, order.subject, order.attachment) != (kind, caller.msp_id, None)
+        if is_taken and is_other and state.has_level(1):
+            raise FLError("FL-CONFLICT", f"the id {order.request_id} is kept for a motion to {kind} {caller.msp_id}")
 
 
 def oppose(state: Writer, caller: Caller, request_id: str) -> Motion:
@@ -106,14 +124,14 @@ def oppose(state: Writer, caller: Caller, request_id: str) -> Motion:
     access.check_member(access.consortium(state), caller.msp_id)
     stored = _read_undecided_motion(state, request_id)
     against = tuple(sorted((*_other_voters(stored.against or (), caller.msp_id), caller.msp_id)))
-    return _put_if_changed(state, stored, _without_vote(stored, caller.msp_id, against))
+    return _put_if_changed(state, caller, stored, _without_vote(stored, caller.msp_id, against))
 
 
 def retract(state: Writer, caller: Caller, request_id: str) -> Motion:
     """Retract the caller's vote for or against a motion that is not yet carried."""
     stored = _read_undecided_motion(state, request_id)
     against = _other_opponents(stored.against, caller.msp_id)
-    return _put_if_changed(state, stored, _without_vote(stored, caller.msp_id, against))
+    return _put_if_changed(state, caller, stored, _without_vote(stored, caller.msp_id, against))
 
 
 def _with_signature(stored: Motion | None, organisation: str, signature: str | None) -> Mapping[str, str] | None:
@@ -135,9 +153,15 @@ def _read_undecided_motion(state: Writer, request_id: str) -> Motion:
     return stored
 
 
-def _put_if_changed(state: Writer, stored: Motion, motion: Motion) -> Motion:
-    if motion != stored:
-        state.put(motion)
+def _put_if_changed(state: Writer, caller: Caller, stored: Motion | None, motion: Motion) -> Motion:
+    """Write a changed motion. Each change invalidates the votes on their way, so its subject has only a few."""
+    if motion == stored:
+        return motion
+    is_counted = motion.kind in _AGAINST_SUBJECT and motion.subject == caller.msp_id and state.has_level(1)
+    if is_counted and not tallies.count_change(state, caller.msp_id, motion.key, MAX_OWN_CHANGES):
+        often = f"{caller.msp_id} has changed its vote {MAX_OWN_CHANGES} times"
+        raise FLError("FL-MOTION-LIMIT", f"{often} on the motion {motion.request_id}, which is about itself")
+    state.put(motion)
     return motion
 
 
@@ -164,6 +188,8 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
         participants.suspend_by_majority(state, motion.subject)
     elif motion.kind == REINSTATE:
         participants.reinstate_by_majority(state, motion.subject)
+    elif motion.kind == ADMIT:
+        participants.admit_by_majority(state, motion.subject)
     elif motion.kind == DISMISS:
         participants.dismiss_by_majority(state, motion.subject)
         if motion.subject in members.organisations:

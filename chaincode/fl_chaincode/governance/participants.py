@@ -6,10 +6,24 @@ from fl_chaincode import access
 from fl_chaincode.args import Fields, identifier, line
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.records import ACTIVE, ADMIT, SUSPENDED, WITHDRAWN, Motion, Participant
+from fl_chaincode.governance import tallies
+from fl_chaincode.records import (
+    ACTIVE,
+    ADMIT,
+    CONSORTIUM,
+    ORGANISATION,
+    SUSPENDED,
+    WITHDRAWN,
+    ChangedProfile,
+    Dismissal,
+    Motion,
+    Participant,
+)
 from fl_chaincode.state import KeyReader, Reader, Writer
 
-ORGANISATION, CONSORTIUM = "organisation", "consortium"  # who has suspended a participant
+MAX_PROFILE_REWRITES = 5  # So many changes of a profile are stored in the participant record itself.
+MAX_REINSTATEMENTS = 20  # So often can an organisation end its own suspension, before it needs a majority once.
+_PROFILE, _REINSTATEMENT = "profile", "reinstatement"  # subjects of tallies
 
 
 @dataclass(frozen=True)
@@ -62,18 +76,16 @@ def register(state: Writer, caller: Caller, profile: Profile) -> Participant:
     registers for the first time becomes a member of the consortium if it names the motion that has admitted it.
     """
     stored = state.get(Participant, caller.msp_id)
-    if stored is None and profile.admission is not None:
+    if stored is not None:
+        return _change_profile(state, caller, stored, ProfileChange(profile.name, profile.description, profile.contact))
+    if state.has_level(1) and state.get(Dismissal, caller.msp_id) is not None:
+        raise FLError("FL-PARTICIPANT-DISMISSED", f"{caller.msp_id} was dismissed from the network")
+    if profile.admission is not None:
         _add_admitted_member(state, caller.msp_id, profile.admission)
-    participant = Participant(
-        msp_id=caller.msp_id,
-        name=profile.name,
-        description=profile.description,
-        roles=caller.roles,
-        status=stored.status if stored else ACTIVE,
-        suspended_by=stored.suspended_by if stored else None,
-        contact=_contact(profile.contact, stored),
-    )
-    return _put_if_changed(state, stored, participant)
+    contact = profile.contact or None
+    participant = Participant(caller.msp_id, profile.name, profile.description, caller.roles, ACTIVE, contact=contact)
+    state.put(participant)
+    return participant
 
 
 def _add_admitted_member(state: Writer, organisation: str, request_id: str) -> None:
@@ -88,90 +100,142 @@ def _add_admitted_member(state: Writer, organisation: str, request_id: str) -> N
 
 def update(state: Writer, caller: Caller, change: ProfileChange) -> Participant:
     """Change parts of the caller's profile, and record the roles of the certificate that does so."""
-    stored = _read_unless_withdrawn(state, caller.msp_id)
-    changed = replace(
-        stored,
-        name=stored.name if change.name is None else change.name,
-        description=stored.description if change.description is None else change.description,
+    return _change_profile(state, caller, _read_unless_withdrawn(state, caller.msp_id), change)
+
+
+def _change_profile(state: Writer, caller: Caller, stored: Participant, change: ProfileChange) -> Participant:
+    """Store a changed profile: the first few in the participant record, and later ones where no decision reads them.
+
+    Every commit reads the participant record. So do the pages of earlier releases, which know no `ChangedProfile`.
+    """
+    before = _with_own_profile(state, stored)
+    profile = ChangedProfile(
+        msp_id=caller.msp_id,
+        name=before.name if change.name is None else change.name,
+        description=before.description if change.description is None else change.description,
         roles=caller.roles,
-        contact=_contact(change.contact, stored),
+        contact=before.contact if change.contact is None else change.contact or None,  # "" removes the contact
     )
-    return _put_if_changed(state, stored, changed)
-
-
-def _contact(contact: str | None, stored: Participant | None) -> str | None:
-    """Return the contact details to store for a participant: None keeps the stored ones, and "" removes them."""
-    if contact is None:
-        return stored.contact if stored else None
-    return contact or None
+    changed = profile.applied_to(stored)
+    if changed != before:
+        is_apart = state.has_level(1) and not tallies.count_change(state, caller.msp_id, _PROFILE, MAX_PROFILE_REWRITES)
+        state.put(profile if is_apart else changed)
+    return changed
 
 
 def suspend(state: Writer, caller: Caller) -> Participant:
     """Suspend the caller's own organisation, for example after it has lost a key. It can reinstate itself."""
     stored = _read_unless_withdrawn(state, caller.msp_id)
-    if stored.status == SUSPENDED:
-        return stored
-    return _put_if_changed(state, stored, replace(stored, status=SUSPENDED, suspended_by=ORGANISATION))
+    return _set_own_status(state, stored, SUSPENDED, ORGANISATION if stored.status == ACTIVE else stored.suspended_by)
 
 
 def reinstate(state: Writer, caller: Caller) -> Participant:
-    """Reactivate the caller's own organisation after it has suspended itself."""
-    stored = _read_unless_withdrawn(state, caller.msp_id)
+    """Reactivate the caller's own organisation after it has suspended itself, but only a limited number of times."""
+    me = caller.msp_id
+    stored = _read_unless_withdrawn(state, me)
     if stored.suspended_by == CONSORTIUM:
-        raise FLError("FL-PARTICIPANT-STATUS", f"{caller.msp_id} was suspended by the consortium, which reinstates it")
-    return _put_if_changed(state, stored, replace(stored, status=ACTIVE, suspended_by=None))
+        raise FLError("FL-PARTICIPANT-STATUS", f"{me} was suspended by the consortium, which reinstates it")
+    is_counted = stored.status == SUSPENDED and state.has_level(1)
+    if is_counted and not tallies.count_change(state, me, _REINSTATEMENT, MAX_REINSTATEMENTS):
+        raise FLError("FL-PARTICIPANT-LIMIT", f"{me} has reinstated itself {MAX_REINSTATEMENTS} times")
+    return _set_own_status(state, stored, ACTIVE, None)
 
 
 def withdraw(state: Writer, caller: Caller) -> Participant:
-    """Permanently withdraw the caller's own organisation; its past records and its tokens remain."""
-    stored = read(state, caller.msp_id)
-    return _put_if_changed(state, stored, replace(stored, status=WITHDRAWN, suspended_by=None))
+    """Permanently withdraw the caller's own organisation. Its records and tokens remain; frozen tokens stay frozen."""
+    stored = stored_record(state, caller.msp_id)
+    stays_frozen = access.is_frozen(state, stored) and state.has_level(1)
+    return _set_own_status(state, stored, WITHDRAWN, CONSORTIUM if stays_frozen else None)
+
+
+def _set_own_status(state: Writer, stored: Participant, status: str, suspended_by: str | None) -> Participant:
+    changed = replace(stored, status=status, suspended_by=suspended_by)
+    if changed != stored:
+        state.put(changed)
+    return _with_own_profile(state, changed)
 
 
 def suspend_by_majority(state: Writer, organisation: str) -> None:
-    """Suspend an organisation because the consortium's majority has voted for it."""
-    stored = _read_unless_withdrawn(state, organisation)
-    if stored.suspended_by == CONSORTIUM:
+    """Suspend an organisation and freeze its tokens. If it has withdrawn or was dismissed, only its tokens change."""
+    stored = _read_for_majority(state, organisation)
+    if access.is_frozen(state, stored):
         raise FLError("FL-MOTION-VOID", f"{organisation} is suspended by the consortium already")
-    state.put(replace(stored, status=SUSPENDED, suspended_by=CONSORTIUM))
-
-
-def dismiss_by_majority(state: Writer, organisation: str) -> None:
-    """Suspend an organisation that was voted out of the channel, unless it is unregistered or has withdrawn."""
-    stored = state.get(Participant, organisation)
-    if stored is not None and stored.status != WITHDRAWN and stored.suspended_by != CONSORTIUM:
-        state.put(replace(stored, status=SUSPENDED, suspended_by=CONSORTIUM))
+    _delete_dismissal(state, organisation)
+    if stored.suspended_by != CONSORTIUM:
+        status = WITHDRAWN if stored.status == WITHDRAWN else SUSPENDED
+        state.put(replace(stored, status=status, suspended_by=CONSORTIUM))
 
 
 def reinstate_by_majority(state: Writer, organisation: str) -> None:
-    """Make a suspended organisation active again because the consortium's majority has voted for it."""
-    stored = _read_unless_withdrawn(state, organisation)
-    if stored.status != SUSPENDED:
+    """Make a suspended organisation active again. If it has withdrawn, only its tokens are released."""
+    stored = _read_for_majority(state, organisation)
+    if stored.status != SUSPENDED and stored.suspended_by is None:
+        _read_unless_withdrawn(state, organisation)  # It raises the clearer error after a withdrawal.
         raise FLError("FL-MOTION-VOID", f"{organisation} is not suspended")
-    state.put(replace(stored, status=ACTIVE, suspended_by=None))
+    state.put(replace(stored, status=WITHDRAWN if stored.status == WITHDRAWN else ACTIVE, suspended_by=None))
+    _delete_dismissal(state, organisation)
+    if state.has_level(1):
+        tallies.reset(state, organisation, _REINSTATEMENT)
+
+
+def dismiss_by_majority(state: Writer, organisation: str) -> None:
+    """Suspend an organisation that was voted out of the channel, without freezing its tokens; or bar a newcomer."""
+    stored = state.get(Participant, organisation)
+    if stored is not None:
+        if stored.status == WITHDRAWN or stored.suspended_by == CONSORTIUM:
+            return
+        state.put(replace(stored, status=SUSPENDED, suspended_by=CONSORTIUM))
+    if state.has_level(1) and state.get(Dismissal, organisation) is None:
+        state.put(Dismissal(organisation))
+
+
+def admit_by_majority(state: Writer, organisation: str) -> None:
+    """Let an organisation register after all, if it was dismissed before it had registered."""
+    if state.has_level(1) and state.get(Participant, organisation) is None:
+        _delete_dismissal(state, organisation)
+
+
+def _delete_dismissal(state: Writer, organisation: str) -> None:
+    if state.has_level(1) and (dismissal := state.get(Dismissal, organisation)) is not None:
+        state.delete(dismissal)
+
+
+def _read_for_majority(state: Writer, organisation: str) -> Participant:
+    return stored_record(state, organisation) if state.has_level(1) else _read_unless_withdrawn(state, organisation)
 
 
 def _read_unless_withdrawn(state: KeyReader, organisation: str) -> Participant:
-    stored = read(state, organisation)
+    stored = stored_record(state, organisation)
     if stored.status == WITHDRAWN:
         raise FLError("FL-PARTICIPANT-STATUS", f"{organisation} has withdrawn, which is final")
     return stored
 
 
-def _put_if_changed(state: Writer, stored: Participant | None, participant: Participant) -> Participant:
-    if participant != stored:
-        state.put(participant)
-    return participant
-
-
-def read(state: KeyReader, organisation: str) -> Participant:
-    """Return an organisation's participant record, with its profile and status."""
+def stored_record(state: KeyReader, organisation: str) -> Participant:
+    """Return an organisation's participant record as it is stored: with its status, but maybe an earlier profile."""
     stored = state.get(Participant, organisation)
     if stored is None:
         raise FLError("FL-PARTICIPANT-UNKNOWN", f"{organisation} is not registered")
     return stored
 
 
+def with_profile(state: KeyReader, stored: Participant) -> Participant:
+    """Return a stored participant record with the newest profile. Only queries and its owner's calls may use this."""
+    profile = state.get(ChangedProfile, stored.msp_id)
+    return stored if profile is None else profile.applied_to(stored)
+
+
+def _with_own_profile(state: Writer, stored: Participant) -> Participant:
+    return with_profile(state, stored) if state.has_level(1) else stored
+
+
+def read(state: KeyReader, organisation: str) -> Participant:
+    """Return an organisation's participant record, with its profile and status."""
+    return with_profile(state, stored_record(state, organisation))
+
+
 def list_all(state: Reader) -> list[Participant]:
     """Return all participants, in the order of their ids."""
-    return list(state.scan(Participant))
+    stored = list(state.scan(Participant))
+    state.prefetch(ChangedProfile.key_of(participant.msp_id) for participant in stored)
+    return [with_profile(state, participant) for participant in stored]

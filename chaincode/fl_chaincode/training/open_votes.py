@@ -45,16 +45,18 @@ def in_consortium(state: Reader, me: str) -> Iterator[Action]:
     """Yield a to-do entry for each open consortium vote in which the organisation `me` has not voted yet.
 
     These are votes on motions, on issuing tokens and on market disputes. Yield nothing if `me` is not a member.
+    Earlier votes can have become a majority of a smaller consortium; then their voters are asked to repeat them.
     """
     members = state.get(Consortium)
     if members is None or me not in members.organisations:
         return
     for motion in state.scan(Motion):
-        if motion.votes and not motion.carried and me not in (*motion.votes, *(motion.against or ())):
+        is_asked = me not in (motion.against or ()) and (me not in motion.votes or members.is_majority(motion.votes))
+        if motion.votes and not motion.carried and is_asked:
             about = {"request_id": motion.request_id, "kind": motion.kind, "subject": motion.subject}
             yield _optional_action("consortium:Vote", **about)
     for issue in state.scan(Issue):
-        if not issue.issued and me not in issue.votes:
+        if not issue.issued and (me not in issue.votes or members.is_majority(issue.votes)):
             yield _optional_action("tokens:Issue", request_id=issue.request_id, to=issue.to, amount=issue.amount)
     yield from _open_dispute_votes(state, me)
 

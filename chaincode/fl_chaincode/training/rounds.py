@@ -33,8 +33,8 @@ def vote(
 ) -> Vote:
     """Vote, as a validator, to close, abort or settle a round; a vote to abort can name invalid updates.
 
-    It reads nothing that other votes write, so two votes never conflict. A vote for a round or an attempt that does not
-    exist yet counts as soon as it does. Votes of organisations that no longer validate the round are not counted.
+    It reads nothing that other validators' votes write, so these never conflict. A vote for a round or an attempt that
+    does not exist yet counts as soon as it does. Votes of those that no longer validate the round are not counted.
     """
     if refused and kind != ABORT:
         raise FLError("FL-ARGUMENT-INVALID", "only a vote to abort names refused updates")
@@ -43,7 +43,8 @@ def vote(
         if round_ is None or caller.msp_id not in round_.validators:
             raise FLError("FL-VALIDATOR-OUTSIDE", f"{caller.msp_id} is not a validator of round {number}")
     ballot = Vote(task_id, number, kind, attempt, caller.msp_id, dict(refused))
-    state.put(ballot)
+    if not state.has_level(1) or state.get(Vote, task_id, number, kind, attempt, caller.msp_id) != ballot:
+        state.put(ballot)
     return ballot
 
 

@@ -20,7 +20,8 @@ class Member:
         declarations: The ledger's records of the data that it has declared.
         tasks: Its contribution to each task that it was selected for.
         contact: Its contact details; may be empty.
-        suspended_by: Who suspended it: "organisation" or "consortium"; None unless it is suspended.
+        suspended_by: Who suspended it: "organisation" or "consortium"; None unless it is suspended, or has withdrawn
+            and its tokens are frozen.
     """
 
     msp_id: str

@@ -12,7 +12,7 @@ from starlette.routing import Route
 
 from fabric_fl._command_text import command_line
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.display_names import distinct
+from fabric_fl.ledger.display_names import called, distinct
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.actions import Button, vote
 from fabric_fl.reporting.motions import orderers_first, question, votes_needed
@@ -24,7 +24,19 @@ from fabric_fl.web.queries.records import records_under
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
 from fabric_fl.web.views.actions import OWN_STORE
-from fl_chaincode.records import ACTIVE, ADD, ADMIT, REINSTATE, REMOVE, SUSPEND, WITHDRAWN, Declaration, Motion
+from fl_chaincode.records import (
+    ACTIVE,
+    ADD,
+    ADMIT,
+    CONSORTIUM,
+    REINSTATE,
+    REMOVE,
+    SUSPEND,
+    WITHDRAWN,
+    Consortium,
+    Declaration,
+    Motion,
+)
 
 
 @dataclass(frozen=True)
@@ -141,7 +153,7 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
             it=it,
             own=own,
             newcomers=newcomers(snapshot, organisation),
-            votes=[_open_vote(motion, me, it.majority) for motion in it.motions],
+            votes=[_open_vote(motion, me, Consortium(queries.voters(snapshot))) for motion in it.motions],
             may_vote=own is not None and own.member and own.status == ACTIVE,
         )
 
@@ -170,19 +182,19 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
     ]
 
 
-def _open_vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
+def _open_vote(motion: dict[str, Any], me: str, members: Consortium) -> OpenVote:
     """Describe an open motion for the members page: its question, its votes, and buttons to vote or retract."""
     kind, subject, request = motion["kind"], motion["subject"], motion["request_id"]
     against = motion.get("against", ())
     command, buttons = vote(kind, subject, request)
-    if me in (*motion["votes"], *against):
+    if me in against or (me in motion["votes"] and not members.is_majority(motion["votes"])):
         command = command_line("consortium", "retract", request)
         buttons = (Button("Withdraw your vote", "retract", {"request_id": request}),)
     return OpenVote(
         question=question(kind, subject),
         votes=motion["votes"],
         against=against,
-        votes_needed=votes_needed(len(motion["votes"]), majority),
+        votes_needed=votes_needed(members.count(motion["votes"]), members.majority),
         buttons=buttons,
         command=command,
     )
@@ -190,11 +202,9 @@ def _open_vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
 
 def _possible_motions(member: queries.Member) -> Iterator[tuple[str, Button]]:
     if member.status == WITHDRAWN:
+        if member.suspended_by == CONSORTIUM:
+            release = Button("Ask the others", "vote", {"kind": REINSTATE, "subject": member.msp_id})
+            yield "Shall the frozen tokens of " + called(member.msp_id) + " be released?", release
         return
-    kinds = [REMOVE if member.member else ADD]
-    if member.status == ACTIVE:
-        kinds.append(SUSPEND)
-    elif member.suspended_by == "consortium":
-        kinds.append(REINSTATE)
-    for kind in kinds:
+    for kind in (REMOVE if member.member else ADD, REINSTATE if member.suspended_by == CONSORTIUM else SUSPEND):
         yield question(kind, member.msp_id), Button("Ask the others", "vote", {"kind": kind, "subject": member.msp_id})

@@ -17,6 +17,7 @@ from numbers import Integral
 from typing import Any, Protocol, Self, TypeVar
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.conflicts import LostConflicts, WriteFinder
 from fabric_fl.ledger.newer_fields import without_newer_fields
 from fl_chaincode import canonical
 from fl_chaincode.codec import Record
@@ -79,6 +80,7 @@ class ContractCalls:
     Args:
         contract: The contract that receives the calls.
         patience: Seconds for which a call is retried after it first failed.
+        find_write: Returns the write that has invalidated a transaction, so that its author can be named.
 
     Attributes:
         has_answered: Whether the contract has answered any call yet.
@@ -88,7 +90,10 @@ class ContractCalls:
     `patience` seconds.
     """
 
-    def __init__(self, contract: Contract, *, patience: float = PATIENCE) -> None:
+    def __init__(
+        self, contract: Contract, *, patience: float = PATIENCE, find_write: WriteFinder | None = None
+    ) -> None:
+        self._find_write = find_write
         self._contract = contract
         self._patience = patience
         self.has_answered = False
@@ -145,6 +150,7 @@ class ContractCalls:
         """
         backoff: Backoff | None = None
         doubt: Backoff | None = None
+        conflicts = LostConflicts(args[0], self._find_write)
         if self._unanswered_since is None:
             self._unanswered_since = time.monotonic()
         while True:
@@ -161,8 +167,9 @@ class ContractCalls:
                     doubt = doubt or Backoff(min(self._patience, DOUBTFUL_RETRY_S))
                     if doubt.wait():
                         continue
+                explained = conflicts.explained(error)
                 if not is_transient(error) or not backoff.wait():
-                    raise (refused or error) from error
+                    raise (refused or explained) from error
             except LedgerRefused:  # from a contract in this process
                 self._note_answer()
                 raise

@@ -35,6 +35,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── FlowerAppError                   a Flower App cannot be loaded, or a task cannot express it
     ├── GatewayError                     a call to the ledger failed
     │   ├── CommitError                  committed as invalid: decide anew
+    │   │   └── RepeatedConflictError    one organisation keeps changing what the call reads
     │   ├── CommitStatusError            sent; whether it was committed is unknown: ask again
     │   ├── EndorseError                 not endorsed; nothing was sent to the orderer
     │   ├── EvaluateError                a query was not answered
@@ -77,6 +78,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   ├── OrdererError                 an orderer cannot be added or removed, or cannot rejoin
     │   ├── OthersAwaitedError           other organisations' files have not been imported yet
     │   └── PortTakenError               another process uses the port
+    ├── NewerRulesError                  the export needs a later release of the contract
     ├── NotebookPackageError             a table or plot needs a package that is not installed
     ├── NotFiniteError                   an update holds NaN or infinity
     ├── NotNamedError                    the task names this organisation neither as trainer nor as validator

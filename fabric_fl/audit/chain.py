@@ -17,9 +17,10 @@ from fabric_protos.common import common_pb2
 from fabric_protos.peer import transaction_pb2
 
 from fabric_fl.audit.changes import changed_records
-from fabric_fl.audit.finding import NEWER_RULES, Finding
+from fabric_fl.audit.finding import Finding
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.audit.reexecute import describe_deviation, endorsed_level
+from fabric_fl.errors import FabricFLError
 from fl_chaincode.levels import NEWEST_LEVEL
 from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
 from hlf.channel.configvalidator import ConfigUpdateRefused, check_update, is_configuration
@@ -56,6 +57,13 @@ class ChainBroken(ValueError):  # noqa: N818 -- it names the condition
     def __init__(self, finding: Finding) -> None:
         super().__init__(str(finding))
         self.finding = finding
+
+
+class NewerRulesError(FabricFLError):
+    """A transaction was endorsed under a level of the contract's rules that this release does not have."""
+
+    code = "FL-AUDIT-NEWER-RULES"
+    remedy = "Upgrade fabric-fl to the release that the network runs, and verify the export again."
 
 
 class Chain:
@@ -103,6 +111,7 @@ class Chain:
 
         Raises:
             ChainBroken: The block does not follow the previous one, or cannot be parsed.
+            NewerRulesError: The block needs a later release of the contract.
         """
         where = f"block {number}"
         try:
@@ -236,13 +245,12 @@ class Chain:
                     yield index, Finding("contract", _creator_msp_id(data), message, place)
 
     def _raise_level(self, level: int, place: str) -> None:
-        """Apply a level of the rules from now on, if it is higher; raise `ChainBroken` if this release lacks it."""
+        """Apply a level of the rules from now on, if it is higher; raise `NewerRulesError` if it is unknown."""
         if level > NEWEST_LEVEL:
-            message = (
-                f"it was endorsed under level {level} of the contract's rules, but this release knows them only up to "
-                f"level {NEWEST_LEVEL}. Upgrade fabric-fl, and verify the export again"
+            raise NewerRulesError(
+                f"{place} was endorsed under level {level} of the contract's rules, and this release knows them only "
+                f"up to level {NEWEST_LEVEL}"
             )
-            raise ChainBroken(Finding(NEWER_RULES, None, message, place))
         self._level = max(self._level, level)
 
     def _check_certificates(

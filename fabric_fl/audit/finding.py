@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-NEWER_RULES = "newer rules"
-"""The kind of finding that blames nobody: the export needs a later release of fabric-fl."""
-
 
 @dataclass(frozen=True)
 class Finding:

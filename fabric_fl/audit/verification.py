@@ -13,7 +13,7 @@ from typing import Any
 from cryptography import x509
 
 from fabric_fl.audit.archive import MANIFEST, Archive, read
-from fabric_fl.audit.chain import Chain, ChainBroken
+from fabric_fl.audit.chain import Chain, ChainBroken, NewerRulesError
 from fabric_fl.audit.changes import changed_blob
 from fabric_fl.audit.coverage import Recomputed, UncheckedRound, recompute
 from fabric_fl.audit.export import ABOUT, SCHEMA
@@ -76,6 +76,7 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
 
     Raises:
         BlobStoreError: There is no disk space to unpack the export's blobs.
+        NewerRulesError: The ledger needs a later release of fabric-fl, and nothing was wrong up to that block.
     """
     archive = read(path)
     if archive.findings:
@@ -109,6 +110,13 @@ def _verify_blocks_and_rounds(archive: Archive, chain: Chain, roots: Sequence[x5
             blocks += 1
     except ChainBroken as broken:
         return Verification(about, blocks, chain.transactions, findings=(*findings, *chain.changes, broken.finding))
+    except NewerRulesError:
+        # A forger must not be able to hide a finding behind a level that no release has.
+        if roots is not None:  # A trusted root that the channel lacks so far can be that of a later member.
+            findings += [finding for finding in compare_roots(chain.roots, roots) if finding.organisation]
+        if not findings:
+            raise
+        return Verification(about, blocks, chain.transactions, findings=(*findings, *chain.changes))
     if not blocks:
         return Verification(about, findings=tuple(findings))
     findings += _check_roots(archive, chain, roots)

@@ -17,10 +17,11 @@ from fabric_fl.network.consortium import ORDERER_MSP_ID
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import EngineError
 from fabric_fl.network.fabric.package import VERSION, package
+from fabric_fl.network.fabric.upgrade import refuse_downgrade
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
-from fl_chaincode.release import rules_digest
+from fl_chaincode.release import rules_digest, version_in
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 DEVNET = "devnet"
@@ -111,12 +112,17 @@ def _contract_definition(plan: Plan, known: Mapping[str, Definition]) -> Definit
 
     `known` has the previous start's definitions. The sequence number goes up by one if the chaincode's source code or
     endorsement policy has changed since then. A network with an in-memory ledger keeps its old definition.
+
+    Raises:
+        UpgradeError: A later release has run on this ledger.
     """
-    wanted, defined = package(plan.consortium.chaincode, rules_digest()).id, known.get(plan.consortium.chaincode)
+    installed, defined = package(plan.consortium.chaincode, rules_digest()), known.get(plan.consortium.chaincode)
+    wanted = installed.id
     if defined is None:
         return Definition(wanted, 1)
     if plan.memory:  # an upgrade would restart devnet and lose the ledger
         return defined
+    refuse_downgrade(version_in(defined.id), installed.version)
     # The ID is empty if some chaincode processes are external, because their source code is unknown.
     return Definition(wanted, defined.sequence + (defined.policy_changed or defined.id not in ("", wanted)))
 

@@ -110,7 +110,7 @@ def up(
         PortTakenError: Another process listens on a port that the network needs.
         OthersAwaitedError: The certificates of organisations on other machines have not been imported yet.
         NotReadyError: The network did not endorse a test proposal within `timeout_s`, or a process keeps crashing.
-        UpgradeError: `upgrade` leads to an earlier release.
+        UpgradeError: `upgrade`, or on devnet any start, leads to the contract of an earlier release.
     """
     place = Home.at(home)
     environ = dict(os.environ)

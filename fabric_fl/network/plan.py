@@ -13,7 +13,11 @@ from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import NetworkChangedError, NetworkError, NoNetworkError
 from hlf.osutil.atomic_write import write_atomically
 
-_SCHEMA = 1
+_SCHEMA, _DEVNET_SCHEMA = 1, 2
+"""The schemas of network.json, which have the same fields. The second is for a devnet that keeps its ledger.
+
+Devnet runs the installed contract. Releases up to 0.4.0 do not check whether that is a downgrade, but reject schema 2.
+"""
 
 
 @dataclass(frozen=True)
@@ -178,9 +182,11 @@ def save(home: Home, requested: Plan, plan: Plan) -> None:
 
     `requested` has the settings as the operator gave them, and `plan` the same settings with all ports assigned.
     """
-    if home.record.exists() and _read_stored_plans(home) == (requested, plan):
+    schema = _DEVNET_SCHEMA if plan.engine == "devnet" and not plan.memory else _SCHEMA
+    is_same = home.record.exists() and _read_stored_plans(home) == (requested, plan)
+    if is_same and json.loads(home.record.read_text())["schema"] == schema:
         return
-    record = {"schema": _SCHEMA, "asked": requested.to_json(), "plan": plan.to_json()}
+    record = {"schema": schema, "asked": requested.to_json(), "plan": plan.to_json()}
     write_atomically(home.record, json.dumps(record, indent=2, sort_keys=True) + "\n")
 
 
@@ -212,8 +218,9 @@ def _read_stored_plans(home: Home) -> tuple[Plan, Plan]:
     """Read a network's settings from network.json: as the operator requested them, and with all ports assigned."""
     try:
         record = json.loads(home.record.read_text())
-        if record["schema"] != _SCHEMA:
-            raise NetworkError(f"{home.record} has schema {record['schema']}; this version reads {_SCHEMA}")
+        if record["schema"] not in (_SCHEMA, _DEVNET_SCHEMA):
+            known = f"this version reads {_SCHEMA} and {_DEVNET_SCHEMA}"
+            raise NetworkError(f"{home.record} has schema {record['schema']}; {known}", remedy="Upgrade fabric-fl.")
         return Plan.from_json(record["asked"]), Plan.from_json(record["plan"])
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise NetworkError(

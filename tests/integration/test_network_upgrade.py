@@ -15,6 +15,7 @@ from fabric_fl import network as networks
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.network import Consortium
 from fabric_fl.network.directory import Home
+from fabric_fl.network.errors import UpgradeError
 from fabric_fl.network.supervision import Supervisor
 from hlf.gateway import connect
 from hlf.profile import ConnectionProfile
@@ -68,6 +69,12 @@ def test_an_upgrade_in_the_middle_of_a_task_loses_nothing_and_goes_on_when_it_is
 
     networks.up(plan.consortium, home=network.home, engine=plan.engine)
     assert sequence(network) == 2, "a second up changes nothing"
+
+    running = pids(network)
+    install_other_rules(monkeypatch, tmp_path, "8.0.0")
+    with pytest.raises(UpgradeError, match=r"runs the contract 9\.0\.0 .* the installed one is earlier: 8\.0\.0"):
+        networks.up(plan.consortium, home=network.home, engine=plan.engine, upgrade=plan.engine == "fabric" or None)
+    assert (sequence(network), pids(network)) == (2, running)
 
 
 def interrupt(*_: object) -> None:

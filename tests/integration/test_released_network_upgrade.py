@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import re
 import shutil
-import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from companies import FOUNDERS, Companies, Company
+from earlier_release import is_in_history, unpack
 from fabric_programs import needs_fabric
 from machines import machines, why_not
 from operators_page import example
@@ -22,10 +22,7 @@ from fl_chaincode.release import rules_digest, version_of
 
 HERE = Path(__file__).parent
 RELEASE = "dd02d903"
-_HAS_RELEASE = (
-    shutil.which("git") and not subprocess.run(["git", "cat-file", "-e", RELEASE], cwd=HERE, check=False).returncode
-)
-_WHY_NOT = why_not() or ("" if _HAS_RELEASE else f"this checkout's history lacks {RELEASE}")
+_WHY_NOT = why_not() or ("" if is_in_history(RELEASE) else f"this checkout's history lacks {RELEASE}")
 pytestmark = [
     *needs_fabric,
     pytest.mark.skipif(bool(_WHY_NOT), reason=f"several machines were not tried: {_WHY_NOT}"),
@@ -43,11 +40,7 @@ def companies(tmp_path: Path) -> Iterator[Companies]:
         for name, machine in zip(
             FOUNDERS, stack.enter_context(machines(tmp_path, [f"node.{n}.example" for n in FOUNDERS])), strict=True
         ):
-            lib = machine.folder / "lib"
-            lib.mkdir()
-            unpack = f"git archive {RELEASE} fabric_fl hlf chaincode device | tar -x -C {lib} && cd {lib}"
-            unpack += " && mv chaincode/fl_chaincode device/fl_device ."
-            subprocess.run(["sh", "-c", unpack], cwd=HERE.parents[1], check=True)
+            lib = unpack(RELEASE, machine.folder / "lib")
             made[name] = company = Company(
                 name, machine, variables={"PYTHONPATH": str(lib), "HOME": str(machine.folder)}
             )

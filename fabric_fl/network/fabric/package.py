@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fabric_fl.network.errors import NetworkError
-from fl_chaincode.release import rules_digest, version_of
+from fl_chaincode.release import rules_digest, version_in, version_of
 
 VERSION = "1.0"
 """The fixed definition version: for other chaincodes, on devnet, and for the contract of fabric-fl 0.3.0 or earlier."""
@@ -41,7 +41,7 @@ class Package:
         """Read a package file that `package` has built."""
         content = path.read_bytes()
         described = json.loads(_file_in(_file_in(content, "code.tar.gz"), "chaincode.json"))
-        version = json.loads(_file_in(content, "metadata.json"))["label"].rpartition("_")[2]
+        version = version_in(json.loads(_file_in(content, "metadata.json"))["label"])
         return cls(described["name"], content, version, described.get("source", ""))
 
     @property

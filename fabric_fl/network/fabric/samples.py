@@ -16,6 +16,7 @@ from fabric_fl.network.fabric import contract_tls
 from fabric_fl.network.fabric.enrolment import ALL_ROLES
 from fabric_fl.network.fabric.package import Package, package
 from fabric_fl.network.fabric.tools import ToolError, Tools
+from fabric_fl.network.fabric.upgrade import refuse_downgrade
 from fl_chaincode.release import rules_digest, version_of
 from hlf import clientfiles
 from hlf.ca import CAClient
@@ -73,6 +74,7 @@ def attach(
         NoNetworkError: The test network was not started with certificate authorities.
         NetworkChangedError: `out` has the folders of an earlier test network.
         EngineError: Fabric's `peer` program is missing, or one of its commands failed.
+        UpgradeError: The channel runs the contract of a later release.
         CAUnavailable: A certificate authority does not answer.
     """
     organisations = _read_test_network_organisations(network, out.absolute())
@@ -176,9 +178,10 @@ class _Lifecycle:
     def next_definition(self, organisation: _Organisation) -> list[str]:
         """Return the `peer` arguments that specify the chaincode definition with the next sequence number."""
         answer = json.loads(self._run(organisation, "querycommitted", "-C", self.channel, "-O", "json"))
-        committed = {each["name"]: each["sequence"] for each in answer.get("chaincode_definitions", ())}
-        sequence = committed.get(_CHAINCODE, 0) + 1
-        return ["-C", self.channel, "-n", _CHAINCODE, "-v", version_of(rules_digest()), "--sequence", str(sequence)]
+        committed = {each["name"]: each for each in answer.get("chaincode_definitions", ())}.get(_CHAINCODE, {})
+        version, sequence = version_of(rules_digest()), committed.get("sequence", 0) + 1
+        refuse_downgrade(committed.get("version", ""), version)
+        return ["-C", self.channel, "-n", _CHAINCODE, "-v", version, "--sequence", str(sequence)]
 
     def approve(self, organisation: _Organisation, contract: Package, definition: Sequence[str]) -> None:
         """Install the contract's package on an organisation's peer, and approve its chaincode definition."""

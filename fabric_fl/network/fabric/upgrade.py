@@ -29,6 +29,17 @@ def described(version: str) -> str:
     return f"{match['release']} ({match['digest'][:8]})"
 
 
+def refuse_downgrade(running: str, installed: str) -> None:
+    """Raise `UpgradeError` if the installed contract's version is of an earlier release than the channel's."""
+    if release_of(installed) < release_of(running):
+        raise UpgradeError(
+            f"the channel runs the contract {described(running)}, and the installed one is earlier: "
+            f"{described(installed)}",
+            remedy="Install the later release. An earlier contract cannot read all records of a later one, and its "
+            "transactions would fail every audit.",
+        )
+
+
 def deploy_contract(
     deployment: Deployment,
     served: Served,
@@ -58,12 +69,8 @@ def deploy_contract(
     followed, current = None, None
     while (committed := deployment.committed(name)) != followed:  # Another machine may commit one meanwhile.
         followed, current = committed, _follow_committed(deployment, committed, served, installed, serve)
-    if is_requested and release_of(installed.package.version) < release_of(committed.version):
-        raise UpgradeError(
-            f"the channel runs the contract {described(committed.version)}, and the installed one is earlier: "
-            f"{described(installed.package.version)}",
-            remedy="Install the later release. An earlier contract cannot read all records of a later one.",
-        )
+    if is_requested:
+        refuse_downgrade(committed.version, installed.package.version)
     upgrade = pending_upgrade(deployment, committed, served)
     newest = max(release_of(committed.version), release_of(upgrade.package.version) if upgrade else ())
     is_due = release_of(installed.package.version) > newest if is_requested is None else is_requested

@@ -309,7 +309,7 @@ def test_changed_contract_is_the_next_sequence_on_devnet(home, monkeypatch):
     first = up()
     (home.root / "devnet").mkdir()
     assert up() == first, "supervisord must see nothing new"
-    monkeypatch.setattr(devnet, "rules_digest", lambda: "of other rules")
+    monkeypatch.setattr(devnet, "rules_digest", lambda: "07" * 32)
     second = up()
 
     assert (first[0], second[0]) == (1, 2)
@@ -338,7 +338,7 @@ def test_a_ledger_in_memory_is_not_upgraded_because_it_would_be_lost(home, monke
     plan, engine = Plan("devnet", Consortium.default(2), memory=True), DevnetEngine()
 
     before = engine.programs(plan, home)
-    monkeypatch.setattr(devnet, "rules_digest", lambda: "of other rules")
+    monkeypatch.setattr(devnet, "rules_digest", lambda: "07" * 32)
 
     assert engine.programs(plan, home) == before
 

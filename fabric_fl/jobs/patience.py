@@ -2,7 +2,8 @@
 
 A task's `patience_s` is a deadline, unless it has the default value. Then an organisation is waited for while it shows
 signs of life: its working job keeps changing a small file in its blob store. In both cases, transfers of files extend
-the wait. No wait outlasts `longest_wait_s`. When a wait ends, the caller votes to continue without the organisation.
+the wait. No wait outlasts `longest_wait_s`, and an organisation that has used it up then gets short waits, until it
+acts again. When a wait ends, the caller votes to continue without the organisation.
 """
 
 from __future__ import annotations
@@ -64,6 +65,8 @@ class Patience:
         self._pause_for_turns(awaited)
         total, waited = self._timer.elapsed(*phase), self._timer.elapsed(*phase, "stage", stage)
         if waited >= longest_wait_s(self._task):
+            for member in map(self._lookout.member, awaited):
+                member.is_hung = True
             return True
         since = time.monotonic() - waited
         if has_deadline(self._task):
@@ -87,7 +90,8 @@ class Patience:
         if has_deadline(self._task) or waited >= longest_wait_s(self._task):
             return False
         since = time.monotonic() - waited - seconds  # Only a look during this wait can show silence.
-        silent = [self._lookout.is_silent(msp_id, since, seconds) for msp_id in awaited]
+        unhung = [msp_id for msp_id in awaited if not self._lookout.member(msp_id).is_hung]
+        silent = [self._lookout.is_silent(msp_id, since, seconds) for msp_id in unhung]
         return not all(silent)
 
     def note_transfer(self) -> None:
@@ -105,6 +109,8 @@ class Patience:
     def _is_switched_off(self, msp_id: str, since: float, total_s: float) -> bool:
         member = self._lookout.member(msp_id)
         is_silent = self._lookout.is_silent(msp_id, since, _SILENCE_AGAIN_S if member.has_stayed_silent else SILENCE_S)
+        if member.is_hung and time.monotonic() - since >= _SILENCE_AGAIN_S:
+            return True
         # Earlier releases give no signs of life, so an organisation without any gets the whole `patience_s`.
         return is_silent and (member.sign is not None or total_s >= self._task.patience_s)
 

@@ -1,7 +1,8 @@
 """Signs of life: a working job keeps changing a note in its own blob store, and validators that wait for it look there.
 
-A note holds random bytes, so it reveals only that the job is at work. A reader compares it with what it read before, so
-the organisations' clocks need not agree. All requests run in background threads.
+A note holds random bytes, whose first half stays the same during one step. So it reveals only that the job is at work,
+and whether it has begun another step. A reader compares it with what it read before, so the organisations' clocks need
+not agree. All requests run in background threads.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import math
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from types import TracebackType
 from typing import Self
@@ -19,8 +20,9 @@ from typing import Self
 from fabric_fl.blobs import BlobStore
 from fabric_fl.blobs.notes import NOTE_BYTES, Note
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
+from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.tasks.taskfields import has_deadline
-from fl_chaincode.records import Task
+from fl_chaincode.records import SETTLE, Task
 
 INTERVAL_S = 10.0
 """Seconds between two signs of a working job, and between two looks at them."""
@@ -32,6 +34,8 @@ _AGAIN_S = 60.0
 """Seconds between two checks for the first sign of an organisation that is not being waited for."""
 _ANSWER_S = 0.1
 """Seconds for which the job's loop waits for a store's response, if that could end a wait."""
+_HALF = NOTE_BYTES // 2
+"""The length of a sign's first part, which stands for the job's step, and of its second, which always changes."""
 
 _running: set[SignOfLife] = set()
 """The jobs of this process."""
@@ -64,6 +68,7 @@ class SignOfLife:
         self._note = store.note(self._name)
         self._interval_s, self._has_deadline = interval_s(task), has_deadline(task)
         self._step_since = math.inf
+        self._step_mark = _random_half()
         self._failed_after_s = 0.0  # how long the last step took, if it failed
         self._has_worked = True  # The first sign tells the others that this version gives signs.
         self._may_exist = not self._has_deadline  # An earlier run may have left the note.
@@ -87,7 +92,7 @@ class SignOfLife:
 
         A job that retries a store which it cannot reach is thus not taken for one at work.
         """
-        self._step_since = time.monotonic()
+        self._step_since, self._step_mark = time.monotonic(), _random_half()
         try:
             yield
         except Exception:
@@ -126,7 +131,11 @@ class SignOfLife:
             is_in_long_step = self._step_since < long_ago - 1.5 * self._failed_after_s
             if is_transferring or (not self._has_deadline and (has_worked or is_in_long_step)):
                 self._may_exist = True
-                self._note.write(secrets.token_hex(NOTE_BYTES // 2).encode())
+                self._note.write(self._step_mark + _random_half())
+
+
+def _random_half() -> bytes:
+    return secrets.token_hex(_HALF // 2).encode()
 
 
 class WatchedMember:
@@ -138,12 +147,15 @@ class WatchedMember:
         asked_at: When the last look began.
         checked_at: When the last finished look began.
         silent_after: The last sign before a wait for this organisation ended in silence; None if none has.
+        is_hung: Whether it has used up the longest wait, and has not acted on the ledger or ended its step since.
     """
 
     def __init__(self) -> None:
         self.sign: bytes | None = None
         self.silent_after: bytes | None = None
         self.seen_at = self.checked_at = self.asked_at = -math.inf
+        self.is_hung = False
+        self._is_in_one_step = False  # whether the last two signs came from the same step
         self._looking: threading.Thread | None = None
 
     @property
@@ -162,7 +174,12 @@ class WatchedMember:
     def _read(self, note: Note | None) -> None:
         """Read the note, and record whether it has changed."""
         sign = None if note is None else note.read()
-        if sign not in (None, self.sign):
+        if sign is not None and sign != self.sign:
+            is_same_step = self.sign is not None and sign[:_HALF] == self.sign[:_HALF]
+            # A job that was started again needs the long wait for its first update, before it can act on the ledger.
+            if self._is_in_one_step and not is_same_step:
+                self.is_hung = False
+            self._is_in_one_step = is_same_step
             self.sign, self.seen_at = sign, time.monotonic()
         self.checked_at = self.asked_at
 
@@ -180,10 +197,18 @@ class Lookout:
         self._interval_s = interval_s(task)
         self._members: dict[str, WatchedMember] = {}
         self._began_at = time.monotonic()
+        self._acts: set[tuple[str, int, str]] = set()
 
     def member(self, msp_id: str) -> WatchedMember:
         """Return what has been seen of an organisation so far."""
         return self._members.setdefault(msp_id, WatchedMember())
+
+    def observe(self, status: TaskStatus) -> None:
+        """Note which organisations have acted on the ledger since the last status, and so are not hung."""
+        acts = set(_acts_in(status))
+        for msp_id, _, _ in acts - self._acts:
+            self.member(msp_id).is_hung = False
+        self._acts = acts
 
     def look_for_first_signs(self) -> None:
         """Find out in the background which organisations give signs, while their stores still answer.
@@ -223,3 +248,20 @@ class Lookout:
         """Return the note with an organisation's signs; None if its store is not configured here."""
         store = self._store_of(msp_id)
         return None if store is None else store.note(note_name(self._task.id, msp_id))
+
+
+def _acts_in(status: TaskStatus) -> Iterator[tuple[str, int, str]]:
+    """Yield (organisation, round, kind) for each transaction that a task's status shows."""
+    number = status.round.number
+    acts: list[tuple[Iterable[str], int, str]] = [
+        (status.submitted, number, "update"),
+        (status.reveals, number, "reveal"),
+        (status.attestations, number, "attestation"),
+        *((voters, number, kind) for kind, attempts in status.votes.items() for voters in attempts.values()),
+    ]
+    for past in status.unsettled:
+        number = past.round.number
+        acts += [(past.attestations, number, "attestation"), (past.openings, number, "scores")]
+        acts.append((past.settle_votes, number, SETTLE))
+    for organisations, number, kind in acts:
+        yield from ((msp_id, number, kind) for msp_id in organisations)

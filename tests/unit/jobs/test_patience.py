@@ -39,9 +39,14 @@ class Scene:
         self.own, self.other = BlobStore(folder / "own"), BlobStore(folder / "other")
         self.lookout = Lookout(task, {OTHER: self.other}.get)
         self.patience = Patience(task, self.own, self.lookout, lambda: -math.inf)
+        self.step = None  # Earlier releases do not mark their steps.
 
     def sign(self):
-        self.other.note(note_name("t", OTHER)).write(secrets.token_bytes(32))
+        self.other.note(note_name("t", OTHER)).write((self.step or secrets.token_bytes(16)) + secrets.token_bytes(16))
+
+    def observe(self, number, submitted=(), attested=()):
+        shown = {"submitted": submitted, "attestations": attested, "reveals": {}, "votes": {}, "unsettled": ()}
+        self.lookout.observe(SimpleNamespace(round=SimpleNamespace(number=number), **shown))
 
     def wait(self, phase=1, *, signs_until=-1, restart_at=math.inf, most=20_000):
         """Return the seconds that a wait lasts, if the other shows signs of life for the first of them."""
@@ -79,6 +84,45 @@ def test_a_version_without_signs_gets_the_five_minutes_that_it_always_got(scene,
 @pytest.mark.parametrize(("patience_s", "seconds"), [(DEFAULT, 7200), (300, 300)])
 def test_feigned_work_gains_no_more_than_the_limit_and_a_minute_for_each_megabyte(scene, patience_s, seconds):
     assert scene(patience_s=patience_s, size=5_000_000).wait(signs_until=math.inf) == seconds + 5 * 60
+
+
+@pytest.mark.parametrize("step", [b"s" * 16, None], ids=["this release", "an earlier one"])
+def test_a_hung_member_gets_the_longest_wait_once_and_then_a_minute_until_it_acts_on_the_ledger(scene, step):
+    waits, seconds = scene(), []
+    waits.step = step
+    for phase, attested in enumerate([(), (), (), [OTHER], [OTHER]]):
+        waits.observe(1, submitted=[OTHER], attested=attested)  # An act counts only when it first shows.
+        seconds.append(waits.wait(phase, signs_until=math.inf))
+
+    assert seconds == [7200, 60, 60, 7200, 60]
+    assert not waits.patience.is_at_work([OTHER], "checkers")
+
+
+def test_a_hung_job_that_is_started_again_is_waited_for_although_it_cannot_act_before_it_has_trained(scene):
+    waits = scene()
+    waits.step = b"h" * 16
+    assert [waits.wait(phase, signs_until=math.inf) for phase in (1, 2)] == [7200, 60]
+    waits.step = b"n" * 16
+
+    assert waits.wait(3, signs_until=3600) == 3600 + 180
+
+
+def test_the_signs_of_one_step_share_their_first_half_and_those_of_the_next_step_do_not(tmp_path, monkeypatch):
+    monkeypatch.setattr(signs_of_life, "INTERVAL_S", 0.01)
+    store = BlobStore(tmp_path)
+    note, halves = store.note(note_name("t", OTHER)), []
+
+    def next_sign():
+        last = note.read()
+        return wait_for(lambda: (new := note.read()) != last and new)
+
+    with SignOfLife(task(), OTHER, store) as sign:
+        for _ in range(2):
+            with sign.step():
+                next_sign()  # This one may have been made before the step.
+                halves.append({next_sign()[:16] for _ in range(3)})
+
+    assert [len(halves[0]), len(halves[1]), len(halves[0] | halves[1])] == [1, 1, 2]
 
 
 def test_a_deadline_starts_again_and_is_not_shortened_by_silence(scene):

@@ -163,7 +163,7 @@ def next_(
 ) -> None:
     """Create the task NAME, which continues from the newest model of TASK, also with other trainers.
 
-    An analysis is repeated from the start, with new patients.
+    Intact masking groups are kept. An analysis is repeated from the start, with new patients.
     """
     from fabric_fl.reporting.budgets import privacy_sentences
     from fabric_fl.workspace import actions
@@ -419,7 +419,8 @@ def _read_task_draft(file: Path, profile: Path, plain: bool) -> TaskDraft:
 def _stuck_round_advice(ledger: FLLedger, status: TaskStatus, stop: Stopped | None) -> Iterator[str]:
     """Yield lines of text about a task that is blocked by missing organisations, and how to continue without them."""
     from fabric_fl.ledger import LedgerRefused
-    from fabric_fl.reporting.series_names import disclosure, next_name, without_command
+    from fabric_fl.ledger.refusals import unfetched_again
+    from fabric_fl.reporting.series_names import LOST_KEY_HINT, consequence, new_keys_advice, next_name, without_command
     from fl_chaincode.records import Round
     from hlf.gateway import EvaluateError
 
@@ -433,18 +434,28 @@ def _stuck_round_advice(ledger: FLLedger, status: TaskStatus, stop: Stopped | No
             opened = next(ledger.history(Round.key_of(task.id, round_.number)))
             since = f" since {datetime.fromtimestamp(opened.timestamp_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC"
         yield f"It waits{since}: " + all_of(absent) + " cannot be replaced in this task."
+        if task.masking is not None and set(absent) <= set(round_.selected):
+            advice, renewal = new_keys_advice(ledger, task)
+            yield f"It goes on with the missing update. {LOST_KEY_HINT} {advice[:-1]}:"
+            yield _command_row(renewal)
+    elif absent := unfetched_again(ledger, status):
+        yield "The validators could not fetch the update of " + all_of(absent) + " in the last round."
+        yield "The task goes on once that store is readable, which reveals only the same groups' sums."
     else:
         return
     following = next_name(ledger, task.id)
-    # A warning if the new task, compared with this one, would reveal an organisation's update.
-    disclosed = disclosure(ledger, task, following, absent)
-    command = without_command(task, following, absent, accept=bool(disclosed))
+    notice, discloses = consequence(ledger, task, following, absent)
+    command = without_command(task, following, absent, accept=discloses)
     if command is not None:
         read = "; validators then read each update" if "--plain" in command else ""
         yield "To continue without " + all_of(absent) + f"{read}:"
-        yield _COMMAND + runnable(command).removeprefix(_COMMAND.lstrip())
-    if disclosed:
-        yield disclosed
+        yield _command_row(command)
+    if notice:
+        yield notice
+
+
+def _command_row(command: str) -> str:
+    return _COMMAND + runnable(command).removeprefix(_COMMAND.lstrip())
 
 
 def _summary_lines(

@@ -58,13 +58,20 @@ def last_line(profile: Path) -> None:
 def _steps(profile: Path) -> tuple[tuple[Step, ...], str]:
     """Return the next steps with runnable commands, and this organisation's MSP ID."""
     from fabric_fl.jobs.lock import is_job_running
+    from fabric_fl.jobs.roles.masked_trainer import has_lost_key
     from fabric_fl.reporting.nextstep import idle_seconds, next_steps
     from hlf.profile import ConnectionProfile
 
     private = ConnectionProfile.load(profile).participant.private
     with open_session(profile) as session:
         me, ledger = session.msp_id, session.ledger
-        steps = next_steps(ledger, me, runs=partial(is_job_running, private), quiet_s=partial(idle_seconds, ledger))
+        steps = next_steps(
+            ledger,
+            me,
+            runs=partial(is_job_running, private),
+            quiet_s=partial(idle_seconds, ledger),
+            has_lost_key=partial(has_lost_key, ledger, private, me),
+        )
     return (
         tuple(
             _complete_own_step(step, private, profile) if me in step.who else _complete_other_step(step)

@@ -126,11 +126,13 @@ class MaskingEntry:
         private: The organisation's private X25519 key, as 64 hexadecimal digits.
         num_examples: The organisation's weight in all rounds.
         members: The group's members by MSP ID, including this organisation; empty until their keys are verified.
+        accepted: The exposures of updates that the user accepted when joining, and is not asked about again.
     """
 
     private: str
     num_examples: int
     members: Mapping[str, Member] = field(default_factory=dict)
+    accepted: tuple[str, ...] = ()
 
     @cached_property
     def key(self) -> MaskingKey:
@@ -225,17 +227,26 @@ class Journal:
             lock(file, wait=True)
             yield
 
+    @property
+    def masking_path(self) -> Path:
+        """The file with this organisation's key for secure aggregation."""
+        return self._folder / _MASKING
+
     def masking(self) -> MaskingEntry | None:
         """Return this organisation's key, weight and group for secure aggregation; None if this folder has none."""
-        fields = _read_json_object(self._folder / _MASKING)
+        fields = _read_json_object(self.masking_path)
         if fields is None:
             return None
         members = {name: Member(**member) for name, member in fields.pop("members").items()}
-        return MaskingEntry(**fields, members=members)
+        accepted = tuple(fields.pop("accepted", ()))
+        return MaskingEntry(**fields, members=members, accepted=accepted)
 
     def record_masking(self, entry: MaskingEntry) -> None:
         """Store the masking key and weight durably, in a file that only its owner can read."""
-        _write_json_object(self._folder / _MASKING, asdict(entry))
+        fields = asdict(entry)
+        if not entry.accepted:  # Earlier releases cannot read the field.
+            del fields["accepted"]
+        _write_json_object(self.masking_path, fields)
 
     def keep_masked(self, round_number: int) -> None:
         """Keep a private copy of a round's masked update before its file is moved to the blob store.
@@ -273,7 +284,7 @@ class Journal:
         """Delete this task's secure aggregation key and the local copies of its published masked updates."""
         self.forget_masked()
         with writing(self._folder):
-            (self._folder / _MASKING).unlink(missing_ok=True)
+            self.masking_path.unlink(missing_ok=True)
 
     def scores(self, round_number: int, attempt: int) -> ScoreEntry | None:
         """Return this validator's saved scores of a round's updates; None if there are none.

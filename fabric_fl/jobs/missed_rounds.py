@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Container, Iterator, Mapping
 from contextlib import contextmanager
 
 from fabric_fl._text import duration, listed
@@ -22,6 +22,7 @@ from fabric_fl.tasks.taskfields import has_deadline
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import COMMITTED, OPEN, SUSPENDED, Round
 from fl_chaincode.specification import KRUM_EXCLUDED
+from fl_chaincode.training.selection import invalid_senders
 
 _LOOK_BACK = 20
 """How many rounds a job that starts examines at most, to report those that it missed."""
@@ -35,10 +36,11 @@ class MissedRounds:
     Args:
         context: The job's context.
         announcer: Reports rejected updates, each once.
+        sat_out: The rounds that the trainer has chosen to sit out, and has already explained.
     """
 
-    def __init__(self, context: JobContext, announcer: Announcer) -> None:
-        self._context, self._announcer = context, announcer
+    def __init__(self, context: JobContext, announcer: Announcer, sat_out: Container[int] = ()) -> None:
+        self._context, self._announcer, self._sat_out = context, announcer, sat_out
         self._outage_ended = context.outage_ended()
         self._last_round: int | None = None
         self._unexamined = 0  # the first round that has not been accounted for
@@ -109,7 +111,7 @@ class MissedRounds:
         """Notify the user if an ended round selected this organisation, and no model has its update."""
         context, me = self._context, self._context.msp_id
         is_selected = self._seen[number][1] if number in self._seen else me in context.task.trainers
-        if not is_selected or (status.model.round == number and me in status.model.included):
+        if not is_selected or number in self._sat_out or (status.model.round == number and me in status.model.included):
             return
         round_ = context.ledger.round(context.task.id, number)
         is_committed = round_.status == COMMITTED
@@ -123,20 +125,21 @@ class MissedRounds:
                 self._announcer.report_refusals(status, rejections)
         elif is_committed or round_.missed or not status.finished:  # A task that ends aborts its last round.
             outcome = f"model {round_.j} lacks your update" if is_committed else "it has ended without a model"
-            notice = f"{name_of(context.task)}, round {number}: {outcome}. " + self._reason(round_, refused.get(me))
+            notice = f"{name_of(context.task)}, round {number}: {outcome}. " + self._reason(round_, refused)
             context.notify(with_names(notice, context.ledger))
 
-    def _reason(self, round_: Round, code: str | None) -> str:
-        """Return sentences that say why a round did not use the update, which it may have excluded with `code`."""
+    def _reason(self, round_: Round, refused: Mapping[str, str]) -> str:
+        """Return sentences that say why a round did not use the update, given the codes of the excluded updates."""
         me = self._context.msp_id
-        if code == KRUM_EXCLUDED:
+        if refused.get(me) == KRUM_EXCLUDED:
             return "The task's rule against bad updates, `aggregation`, preferred updates that lie closer together."
         if me in round_.missed and self._context.ledger.participant(me).status == SUSPENDED:
             return called(me) + " is suspended."
         if me in round_.missed and me not in (round_.set or ()):
             return self._reason_for_delay(round_.number)
         group = next((group for group in round_.groups or () if me in group), ())
-        absent = [member for member in group if member != me and member in round_.missed]
+        failed = sorted({*round_.missed, *invalid_senders(refused)})
+        absent = [member for member in group if member != me and member in failed]
         if absent:
             return "A masked update counts only with its whole group, which lacked " + all_of(absent) + "."
         if me in round_.missed:
@@ -144,8 +147,8 @@ class MissedRounds:
                 "Your update was submitted in time, but the validators could not fetch it before their wait "
                 "(`patience_s`) ended. Check that they can read your blob store, and keep your job running."
             )
-        if round_.missed:
-            return "It had too few updates without " + all_of(round_.missed) + "."
+        if failed:
+            return "It had too few updates without " + all_of(failed) + "."
         reason = "The validators did not agree on a usable model from its updates."
         if (worst := self._context.task.worst) is None:
             return reason

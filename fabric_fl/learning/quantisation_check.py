@@ -80,7 +80,7 @@ def _step(task: Task) -> float:
 
     With secure aggregation, updates are scaled down until their group's sum fits 30 bits, which makes the step coarser.
     """
-    room = 1 if task.masking is None else len(task.trainers) // task.masking.groups * task.quantisation.bound / 2**29
+    room = min(map(len, task.groups), default=0) * task.quantisation.bound / 2**29
     return max(1, room) * 2.0**-task.quantisation.f
 
 

@@ -64,14 +64,18 @@ def masked_tasks(ledger: FLLedger) -> list[Task]:
 
     This omits tasks that were cancelled before their first round, and linked analyses, which publish no such sums.
     """
-    # These tasks were cancelled in round 1, without a model. Those that selected no trainer have published no sum.
-    waited = [head.task for head in ledger.records(Head, {"status": CANCELLED}) if (head.round, head.j) == (1, 0)]
-    unopened = [task for task in waited if not ledger.round(task, 1).selected]
+    unopened = unopened_tasks(ledger, CANCELLED)
     return [
         task
         for task in ledger.tasks()
         if task.masking is not None and task.crossing is None and task.id not in unopened
     ]
+
+
+def unopened_tasks(ledger: FLLedger, status: str) -> frozenset[str]:
+    """Return the IDs of the tasks with this status that have not selected a trainer yet, and so published no sum."""
+    first = [head.task for head in ledger.records(Head, {"status": status}) if (head.round, head.j) == (1, 0)]
+    return frozenset(task for task in first if not ledger.round(task, 1).selected)
 
 
 def same_data(ledger: FLLedger) -> Mapping[str, str]:

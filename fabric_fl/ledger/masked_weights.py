@@ -12,6 +12,10 @@ A neural network's updates are identical only if training starts from the same m
 model, where `task next` starts. Subtracting two such sums gives almost exactly the update of a member that has left. So
 tasks that continue each other's models are checked together, and an exposed update is an error. Tasks that train the
 same network from unrelated models cause only a warning.
+
+Checks that reject a task count the others from their first round on (`begun`), so that one which nobody joins blocks
+none. Each trainer checks again before its first update: of two tasks that waited side by side, the one that begins
+later thus finds the other. Warnings count all tasks.
 """
 
 from __future__ import annotations
@@ -30,12 +34,14 @@ from fabric_fl.ledger.differencing import (
     readable_by_two,
     safe_trainers_hint,
     same_data,
+    unopened_tasks,
 )
 from fabric_fl.ledger.display_names import called
+from fabric_fl.ledger.group_plans import intact_groups, next_groups
 from fabric_fl.ledger.newer_tasks import require_understood
 from fabric_fl.ledger.populations import may_share_people
 from fabric_fl.ledger.table_versions import TableVersions
-from fl_chaincode.records import Masking, Model, Task
+from fl_chaincode.records import MASKING, RUNNING, Masking, MaskingSpec, Model, Task
 
 
 class MaskedTasks:
@@ -59,12 +65,11 @@ class MaskedTasks:
         self.tables = TableVersions.of(joined)
         self._models: dict[str, frozenset[str]] = {}
 
-    def without(self, ended: str) -> Self:
-        """Return a copy of this list of secure aggregation tasks without the task whose ID is `ended`.
-
-        A task that ends before it has published any aggregate need not be checked for differencing attacks.
-        """
-        return type(self)(self._ledger, (task for task in self.tasks if task.id != ended), self._same_populations)
+    @classmethod
+    def begun(cls, ledger: FLLedger, same_populations: Collection[str] = ()) -> Self:
+        """Return the tasks that have opened their first round, and so may have published sums."""
+        waiting = unopened_tasks(ledger, RUNNING)
+        return cls(ledger, (task for task in masked_tasks(ledger) if task.id not in waiting), same_populations)
 
     def exposed(self, task: Task, *, use_weights: bool = True) -> tuple[ExposedUpdate, ...]:
         """Return the members' updates that a differencing attack on a secure aggregation task would reveal.
@@ -90,6 +95,39 @@ class MaskedTasks:
         return (self.tables if use_weights else self.tables.without(task.id)).remaining_exposures(
             shown, [task, *family]
         )
+
+    def exposed_without_consent(self, task: Task) -> frozenset[str]:
+        """Return the trainers whose update a running task would reveal even if their own group sent nothing.
+
+        Once such a trainer has joined, it cannot protect itself by stopping its job, so the others must.
+        """
+        members: set[str] = set()
+        for group in task.groups:
+            rest = tuple(other for other in task.groups if other != group)
+            if task.masking is not None and sum(map(len, rest)) >= task.min_updates:
+                trainers = tuple(trainer for trainer in task.trainers if trainer not in group)
+                masking = replace(task.masking, groups=len(rest), members=rest)
+                shown = self.exposed(replace(task, trainers=trainers, masking=masking))
+                members |= {case.member for case in shown if case.member in group}
+        return frozenset(members)
+
+    def exposed_by_next(self, task: Task, name: str, trainers: Collection[str]) -> tuple[ExposedUpdate, ...]:
+        """Return the updates that would be revealed if these trainers continued a masked task as the task `name`."""
+        groups = next_groups(task, trainers)
+        masking = MaskingSpec(len(groups), MASKING, groups)
+        return self.exposed(replace(task, id=name, trainers=tuple(sorted(trainers)), masking=masking))
+
+    def partners_to_sit_out(
+        self, task: Task, name: str, without: Collection[str], including: Collection[str] = ()
+    ) -> tuple[str, ...]:
+        """Return the partners of departing trainers, if the next task `name` would reveal an update with them.
+
+        Only a task with an intact group can continue without them. A partner that `including` names trains anyway.
+        """
+        trainers = {*task.trainers, *including} - set(without)
+        intact = intact_groups(task, trainers)
+        partners = tuple(sorted(trainers.difference(including, *intact)))
+        return partners if intact and partners and self.exposed_by_next(task, name, trainers) else ()
 
     def approximately_exposed(self, task: Task) -> tuple[ExposedUpdate, ...]:
         """Return the members' updates that a differencing attack could estimate, but not compute exactly.

@@ -8,8 +8,12 @@ from typing import NamedTuple
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.ledger.waiting import has_enough_without
 from fl_chaincode.records import ABORTED, Model
 from fl_chaincode.specification import BLAMELESS, MASK_SUM_INVALID, NORM_EXCEEDED
+
+UNFETCHED = "FL-BLOB-UNAVAILABLE"
+"""The code with which a vote to abort names an update whose digest is on the ledger, but whose file was in no store."""
 
 _ARRAYS = "its arrays are not those of the model: a trainer returns one for each, of the same shape"
 _WHY = {
@@ -19,6 +23,7 @@ _WHY = {
     NORM_EXCEEDED: "it is longer than the norm that the task allows",
     "FL-EXCHANGE-DIFFERS": "two parties have different copies of one sum",
     MASK_SUM_INVALID: "honest members of its group cannot have this sum",
+    UNFETCHED: "the validators could not fetch the file: its author's job must run, and its store be readable",
 }
 
 
@@ -79,6 +84,14 @@ def last_refusals(ledger: FLLedger, status: TaskStatus) -> tuple[Refusal, ...]:
     if number < 1 or not status.round.moved:  # `moved`, the trainers selected last, includes any that were rejected.
         return ()
     return refusals(number, ledger.round(status.task.id, number).refused)
+
+
+def unfetched_again(ledger: FLLedger, status: TaskStatus) -> tuple[str, ...]:
+    """Return the trainers that a masked round needs, and whose unfetched files made validators abort the one before."""
+    if status.finished or status.ending or status.round.groups is None:
+        return ()
+    named = next((each.participants for each in last_refusals(ledger, status) if each.code == UNFETCHED), ())
+    return () if has_enough_without(status.round, named) else named
 
 
 def all_refusals(ledger: FLLedger, task: str) -> Iterator[Refusal]:

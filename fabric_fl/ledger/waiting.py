@@ -11,7 +11,7 @@ from fabric_fl.ledger.display_names import Sentence, all_of, in_words, joined
 from fabric_fl.ledger.records import RecordCalls
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.transport import LedgerRefused
-from fl_chaincode.records import ACTIVE, DISMISS, OPEN, WAITING, WITHDRAWN, Decline, Motion
+from fl_chaincode.records import ACTIVE, CLOSE, DISMISS, OPEN, WAITING, WITHDRAWN, Decline, Motion, Round, Vote
 from fl_chaincode.training.mask_groups import complete_group_members
 from fl_chaincode.training.quorum import current_attestations
 from fl_chaincode.training.repeated_analyses import MIN_RENEWED
@@ -76,6 +76,19 @@ class Stopped(Standstill):
 
 
 @dataclass(frozen=True)
+class WithoutUpdate(Standstill):
+    """A masked round that needs `organisations`, whose jobs have reported that they cannot send an update."""
+
+    @property
+    def sentence(self) -> Sentence:
+        """The status text "waits for X, whose job has reported …", shown after a task's name."""
+        whose = "whose job has" if len(self.organisations) == 1 else "whose jobs have"
+        return (
+            "waits for " + all_of(self.organisations) + f", {whose} reported a lost masking key or a lack of examples"
+        )
+
+
+@dataclass(frozen=True)
 class NewPatients(Standstill):
     """The state of a repeated analysis that cannot start until three organisations have enough new patients.
 
@@ -117,11 +130,40 @@ def waits(status: TaskStatus) -> tuple[Wait, ...]:
         return (Standstill("selection", tuple(each for each in status.task.trainers if each not in round_.selected)),)
     if status.exchange is not None and status.exchange.missing:
         return (Wait("exchange", status.exchange.missing),)
+    if (out := sitting_out(status)) and not has_enough_without(round_, out) and not status.ending:
+        return (WithoutUpdate("update", out),)
     if round_.status == OPEN:
         return _wait_for_missing("update", round_.selected, status.submitted)
     revealing = _wait_for_missing("reveal", round_.included or round_.set or (), status.reveals)
     attested = {attestation.organisation for attestation in current_attestations(round_, status.attestations)}
     return revealing or _wait_for_missing("result", round_.validators, attested)
+
+
+def sitting_out(status: TaskStatus) -> tuple[str, ...]:
+    """Return the trainers that have said that they send no update in an open masked round.
+
+    A trainer says so by voting to close the round without its own update, which only a validator can do.
+    """
+    round_ = status.round
+    if round_.groups is None or round_.status != OPEN:
+        return ()
+    voters = status.votes.get(CLOSE, {}).get(round_.attempt, ())
+    return tuple(sorted(set(voters).intersection(round_.selected).difference(status.submitted)))
+
+
+def kept_sitting_out(ledger: FLLedger, status: TaskStatus) -> tuple[str, ...]:
+    """Return the trainers that sat out both of the last two rounds that have ended, and have sent nothing since."""
+    task, number = status.task, status.round.number
+    members = set(task.trainers).difference(status.submitted, status.model.included) if number > 2 else set()
+    for earlier in (number - 1, number - 2) if members else ():
+        votes = ledger.records(Vote, {"task": task.id, "round": earlier, "kind": CLOSE, "attempt": 0})
+        members &= {vote.organisation for vote in votes}.intersection(ledger.round(task.id, earlier).missed)
+    return tuple(sorted(members))
+
+
+def has_enough_without(round_: Round, absent: Container[str]) -> bool:
+    """Return whether a round's other selected trainers are enough for a model."""
+    return len(round_.usable([each for each in round_.selected if each not in absent])) >= round_.min_updates
 
 
 def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:

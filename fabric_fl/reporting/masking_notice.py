@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.ledger.display_names import called, joined, organisations
+from fabric_fl.ledger.display_names import all_of, called, joined, organisations
 from fabric_fl.ledger.weights import unequal_weights_warning
 from fl_chaincode.records import OPEN, Round, Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
@@ -110,13 +110,22 @@ def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
     return joined("; ", parts)
 
 
+def sitting_out_notice(name: str, partners: Sequence[str]) -> str:
+    """Return why the partners of a departing trainer do not train in the next task, `name`."""
+    return (
+        f"{name} keeps the intact groups, and trains without "
+        + all_of(partners)
+        + ": in any other group, their sums would reveal an update."
+    )
+
+
 def difference(before: Task, after: Task) -> str:
     """Return a notice for the user about how the new task `after` relates to the task `before`, which it continues.
 
-    If `before` uses secure aggregation and the trainers differ, the notice is a warning: subtracting one task's sum of
-    updates from the other's gives the total update of the trainers that are in only one of them. Otherwise it says that
-    `after` continues from the model of `before`, and with which trainers. If `after` repeats an analysis, it says when
-    the repetition begins.
+    If `before` uses secure aggregation and `after` has new groups, the notice is a warning: subtracting one task's sum
+    of updates from the other's gives the total update of the trainers that are in only one of them. Otherwise it says
+    that `after` continues from the model of `before`, and with which trainers. If `after` repeats an analysis, it says
+    when the repetition begins.
     """
     if after.series is not None:
         return (
@@ -124,7 +133,7 @@ def difference(before: Task, after: Task) -> str:
             "join, stay away, or use the same patients"
         )
     differing = sorted(set(before.trainers) ^ set(after.trainers))
-    if before.masking is None or not differing:
+    if before.masking is None or not differing or (after.groups and set(after.groups) <= set(before.groups)):
         return f"{after.id} continues from the model of {before.id} " + _change_of_trainers(before, after)
     if len(differing) == 1:
         who = called(differing[0])

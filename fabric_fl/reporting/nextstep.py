@@ -23,9 +23,9 @@ from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.display_names import all_of, called, organisations
-from fabric_fl.ledger.refusals import last_refusals
+from fabric_fl.ledger.refusals import UNFETCHED, last_refusals
 from fabric_fl.ledger.status import Action, TaskStatus
-from fabric_fl.ledger.waiting import Standstill, declined, stopped, waits, who_left
+from fabric_fl.ledger.waiting import Standstill, WithoutUpdate, declined, kept_sitting_out, stopped, waits, who_left
 from fabric_fl.reporting.actions import (
     Button,
     actions_to_offer,
@@ -34,7 +34,14 @@ from fabric_fl.reporting.actions import (
     run_command,
     start_button,
 )
-from fabric_fl.reporting.series_names import disclosure, next_name, without_button, without_command
+from fabric_fl.reporting.series_names import (
+    LOST_KEY_HINT,
+    consequence,
+    new_keys_advice,
+    next_name,
+    without_button,
+    without_command,
+)
 from fabric_fl.tasks.taskgroup import Question, counted_task, name_of
 from fl_chaincode.records import (
     ABORTED,
@@ -91,6 +98,7 @@ def next_steps(
     *,
     runs: Runs = lambda _task: None,
     quiet_s: Quiet = lambda _task: None,
+    has_lost_key: Callable[[str], bool] = lambda _task: False,
 ) -> tuple[Step, ...]:
     """Return the to-do list of the consortium from one organisation's point of view, most urgent first.
 
@@ -103,6 +111,7 @@ def next_steps(
             returns None if that is unknown.
         quiet_s: Function that returns the seconds since a task last made progress, or None if that is unknown. An
             organisation counts as overdue only once this exceeds the task's timeout, `patience_s`.
+        has_lost_key: Function that says whether the organisation's job lacks its masking key for a task ID.
     """
     # The tolerant client skips fields of a newer contract. `as_job` rejects them, as `participant run` would.
     as_job, ledger = ledger, ledger.tolerant()
@@ -136,8 +145,12 @@ def next_steps(
                 )
             )
             continue
+        if status.task.masking is not None and not (status.finished or status.ending):
+            is_keyless = has_lost_key(task)
+            steps += [_restore_key(ledger, status.task, msp_id)] if is_keyless else _new_key_steps(ledger, status)
+            away |= {msp_id} if is_keyless else set()
         steps += _start_participant_steps(status, msp_id, runs, quiet_s, gone, away, started=started)
-        steps += _absence_steps(ledger, status, left, away)
+        steps += _absence_steps(ledger, status, left, left.union(refused))
         if status.task.sponsor == msp_id and not status.finished and not status.cancel_wanted_by:
             steps += _stalled(ledger, status)
     steps += _uncreated_task_steps(ledger, heads)
@@ -279,13 +292,13 @@ def _absence_steps(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], a
 def _continue_without(ledger: FLLedger, task: Task, left: tuple[str, ...], why: str) -> Step:
     """Return a to-do step for the creator: continue a task without some organisations, or else cancel it."""
     name, following = name_of(task), next_name(ledger, task.id)
-    disclosed = disclosure(ledger, task, following, left)
-    command = without_command(task, following, left, accept=bool(disclosed))
+    notice, discloses = consequence(ledger, task, following, left)
+    command = without_command(task, following, left, accept=discloses)
     # If continuing would expose an update, the user must accept that on the command line, so offer no such button.
-    button = (None if disclosed else without_button(task, following, left)) or cancel_button(task.id)
+    button = (None if discloses else without_button(task, following, left)) or cancel_button(task.id)
     if command is not None:
         what = f"continue {name} without " + all_of(left)
-        why += " " + disclosed if disclosed else ""
+        why += " " + notice if notice else ""
     elif task.masking is not None and len(set(task.trainers) - set(left)) < MIN_GROUP_SIZE:
         what = f"end {name}, and ask again with another organisation in place of " + all_of(left)
         why += " A masked task needs at least three organisations."
@@ -293,6 +306,24 @@ def _continue_without(ledger: FLLedger, task: Task, left: tuple[str, ...], why: 
         what = f"end {name}, and create another task without " + all_of(left)
     command = command or command_line("task", "cancel", task.id)
     return Step(what, (task.sponsor,), why, command, name, buttons=(button,))
+
+
+def _restore_key(ledger: FLLedger, task: Task, me: str) -> Step:
+    """Return the to-do step of an organisation that has lost its key for a masked task."""
+    advice, command = new_keys_advice(ledger, task)
+    why = (
+        called(me) + f" cannot train in {task.id}: its masking key is not in its private folder. A backup may have it. "
+    )
+    return Step(f"restore the masking key of {task.id}", (me,), why + advice, command, name_of(task))
+
+
+def _new_key_steps(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
+    """Yield a to-do step for a masked task's creator if members' running jobs stop it, or keep sitting out."""
+    blocking = next((wait.organisations for wait in waits(status) if isinstance(wait, WithoutUpdate)), ())
+    if members := blocking or kept_sitting_out(ledger, status):
+        task, (advice, command) = status.task, new_keys_advice(ledger, status.task)
+        why = f"{task.id} gets no update from " + all_of(members) + f". {LOST_KEY_HINT} {advice}"
+        yield Step(f"continue {task.id} with new keys", (task.sponsor,), why, command, name_of(task), bool(blocking))
 
 
 def _start_task_command(task: str) -> str:
@@ -305,6 +336,8 @@ def _rejected_update_steps(ledger: FLLedger, status: TaskStatus) -> Iterator[Ste
     name = name_of(status.task)
     for refusal in last_refusals(ledger, status):
         what, command = f"correct the update for {name}", run_command(status.task.to_json())
+        if refusal.code == UNFETCHED:
+            what, command = f"make the store readable for {name}", command_line("doctor")
         yield Step(what, refusal.participants, f"{name}, " + str(refusal) + ".", command, name)
 
 

@@ -1,10 +1,10 @@
-"""Number a task's successors (`cancer-2`, `cancer-3`), and build the command to continue it without absent trainers."""
+"""Number a task's successors (`cancer-2`, `cancer-3`), and advise how to continue it if trainers are missing."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection
-from dataclasses import replace
+from typing import NamedTuple
 
 from fabric_fl._command_text import command_line
 from fabric_fl._waivers import REVEALED_UPDATE
@@ -14,8 +14,11 @@ from fabric_fl.ledger.client import LONGEST_ID
 from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.actions import Button
-from fl_chaincode.records import MASKING, Task
+from fabric_fl.reporting.masking_notice import sitting_out_notice
+from fl_chaincode.records import Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
+
+LOST_KEY_HINT = "If a masking key is lost, its owner may have it in a backup of the private folder."
 
 
 def newest_of(ledger: FLLedger, name: str) -> Task | None:
@@ -47,35 +50,63 @@ def _number(task: str, name: str) -> int:
     return int(match[1]) if match and task == _numbered(name, int(match[1])) else int(task == name)
 
 
-def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str]) -> str:
-    """Return a warning if continuing a task without the `absent` trainers would expose an update; otherwise "".
+class Consequence(NamedTuple):
+    """What follows if a masked task is continued without some trainers.
 
-    With secure aggregation, comparing the sums of the new task, `name`, with those of earlier tasks can isolate one
-    member's update. The warning names the members concerned, and the command-line option that accepts this risk.
+    Attributes:
+        notice: Sentences about the partners that would sit out, or the updates that would be disclosed; "" if neither.
+        discloses: Whether an update would be disclosed, which the creator and the trainers must accept.
+    """
+
+    notice: str = ""
+    discloses: bool = False
+
+
+def consequence(ledger: FLLedger, task: Task, name: str, absent: Collection[str]) -> Consequence:
+    """Return what `task next` does to privacy if it continues a task as `name`, without the `absent` trainers.
+
+    With secure aggregation, comparing the sums of the new task with those of earlier tasks can isolate one member's
+    update. The notice then names the members concerned, and the command-line option that accepts this risk.
     """
     if task.masking is None or not _can_continue(task, absent) or _becomes_plain(task, absent):
-        return ""
-    trainers = tuple(trainer for trainer in task.trainers if trainer not in absent)
-    masking = replace(task.masking, groups=min(task.masking.groups, len(trainers) // MIN_GROUP_SIZE), v=MASKING)
+        return Consequence()
+    remaining = set(task.trainers).difference(absent)
     try:
-        shown = MaskedTasks(ledger).exposed(replace(task, id=name, trainers=trainers, masking=masking))
+        known = MaskedTasks.begun(ledger)
+        partners = known.partners_to_sit_out(task, name, absent)
+        if partners and not known.exposed_by_next(task, name, remaining.difference(partners)):
+            return Consequence(sitting_out_notice(name, partners))
+        shown = known.exposed_by_next(task, name, remaining)
     except LedgerFormatError:  # Suggest no waiver. Creating the new task will then fail, and explain why.
-        return ""
+        return Consequence()
     if not shown:
-        return ""
+        return Consequence()
     members = all_of([case.member for case in shown])
-    return (
+    return Consequence(
         f"Together with earlier totals, those of {name} would disclose the update of "
         + members
-        + f". `--accept-only {REVEALED_UPDATE}` confirms this, and each trainer must accept it, too."
+        + f". `--accept-only {REVEALED_UPDATE}` confirms this, and each trainer must accept it, too.",
+        discloses=True,
     )
+
+
+def new_keys_advice(ledger: FLLedger, task: Task) -> tuple[str, str]:
+    """Return a sentence on how a masked task goes on after the loss of a key, and the command for it."""
+    if not _can_continue(task, ()):
+        return "Otherwise the task must be cancelled, and created again.", command_line("task", "cancel", task.id)
+    name = next_name(ledger, task.id)
+    discloses = consequence(ledger, task, name, ()).discloses  # This task's trainers have then accepted the same.
+    advice = (
+        "Otherwise a next task with the same trainers gives each a new key, and reveals only the same groups' sums."
+    )
+    return advice, without_command(task, name, (), accept=discloses) or ""
 
 
 def without_command(task: Task, name: str, absent: Collection[str], *, accept: bool = False) -> str | None:
     """Return the command line that continues a task as the new task `name`, without the trainers in `absent`.
 
     Return None if the task cannot be continued. `accept` adds the option that permits the new task even if it would
-    expose a member's update. Set it if the function `disclosure` returns a warning, and show that warning too.
+    expose a member's update. Set it if the `consequence` says so, and show its notice too.
     """
     if not _can_continue(task, absent):
         return None

@@ -12,10 +12,11 @@ from typing import Any
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.group_plans import fewest_updates, next_groups
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Task
 from fl_chaincode.specification import narrow_bits
-from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE, assign_stable_groups
 
 
 def next_task(
@@ -27,6 +28,7 @@ def next_task(
     without: Collection[str] = (),
     including: Collection[str] = (),
     plain: bool = False,
+    sitting_out: Collection[str] = (),
 ) -> TaskDraft:
     """Draft a task that continues training for an earlier task's remaining rounds, or that repeats its analysis.
 
@@ -38,6 +40,7 @@ def next_task(
         without: Organisations that no longer train or validate.
         including: Organisations that train from now on.
         plain: Whether to turn off masking (secure aggregation). Updates of 16 bits per weight then get 8.
+        sitting_out: Organisations that no longer train, but still validate.
 
     Raises:
         FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be continued
@@ -53,7 +56,7 @@ def next_task(
             code="FL-MODEL-KIND",
             remedy="Create a new task: `fabric-fl task create FILE`.",
         )
-    trainers = sorted({*task.trainers, *including} - set(without))
+    trainers = sorted({*task.trainers, *including} - {*without, *sitting_out})
     validators = [validator for validator in task.validators if validator not in without]
     if not trainers or not validators:
         raise FabricFLError("no trainer would be left", code="FL-TASK-FEW", remedy="Name others: --with ORG.")
@@ -82,10 +85,20 @@ def next_task(
                 code="FL-TASK-FEW",
                 remedy="Name another trainer (--with ORG), or let updates be plain from now on (--plain).",
             )
-        groups = min(task.masking.groups, len(trainers) // MIN_GROUP_SIZE)
-        least = len(trainers) // groups
-        spec |= {"masking": {"groups": groups}, "k": len(trainers), "min_updates": max(spec["min_updates"], least)}
+        spec |= _masking_fields(task, trainers)
     return TaskDraft(spec, newest)
+
+
+def _masking_fields(task: Task, trainers: list[str]) -> dict[str, Any]:
+    """Return `masking`, `k` and `min_updates` for a masked task that continues `task` with these trainers."""
+    groups, needed = next_groups(task, trainers), task.aggregation.groups
+    masking: dict[str, Any] = {"groups": len(groups)}
+    if groups != assign_stable_groups(trainers, len(groups)):  # Earlier releases cannot read the field.
+        masking["members"] = [list(group) for group in groups]
+    least = fewest_updates(map(len, groups), needed)
+    if task.min_updates > fewest_updates(map(len, task.groups), needed):  # The creator has asked for more.
+        least = max(least, task.min_updates)
+    return {"masking": masking, "k": len(trainers), "min_updates": min(least, len(trainers))}
 
 
 def _repeat_analysis(

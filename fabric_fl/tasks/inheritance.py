@@ -46,9 +46,13 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     if "validators" not in given and (are_same or set(earlier.validators) != set(usual)):
         names += ["validators", "q"]
     # The number of trainers per round (`k`) and `min_updates` are kept only if nothing that limits them changes.
-    if len(given["trainers"]) == len(earlier.trainers) and not changed & {"masking", "aggregation", "k"}:
+    is_listed = earlier.masking is not None and earlier.masking.members is not None
+    has_same_sizes = are_same if is_listed else len(given["trainers"]) == len(earlier.trainers)
+    if has_same_sizes and not changed & {"masking", "aggregation", "k"}:
         names += ["k", "min_updates"]
     fields = {name: record[name] for name in names if record.get(name) is not None and name not in turned_off}
+    if "masking" in fields and not are_same:  # The listed groups are those of other trainers.
+        fields["masking"].pop("members", None)
     if earlier.bits is not None:
         fields["bits"] = narrow_bits(is_masked="masking" in fields or "masking" in given)
     if not changed & {"masking", "privacy", "scoring"}:
@@ -73,6 +77,8 @@ def _inherit_nested_settings(name: str, earlier: Mapping[str, Any], given: Mappi
     if name in _CHOICES and is_changed(_CHOICES[name]):
         return dict(given)
     dropped = ["v"]  # A new task gets the newest version of masks and SCAFFOLD.
+    if name == "masking" and (is_changed("groups") or "members" in given):
+        return dict(given)
     if name == "training":
         dropped += [setting for choice, own in _OF_TRAINING.items() if is_changed(choice) for setting in own]
     kept = {setting: value for setting, value in earlier.items() if setting not in dropped and value is not None}

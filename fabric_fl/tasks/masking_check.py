@@ -6,26 +6,25 @@ from collections.abc import Mapping
 from typing import Any
 
 from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive
-from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.ledger.display_names import joined
 from fl_chaincode import canonical
 from fl_chaincode.errors import FLError
-from fl_chaincode.records import WAITING
+from fl_chaincode.records import Task
 from fl_chaincode.training.spec_parser import specification
 
 _ACCEPTED = f"To create it anyway, add {how_to_waive(REVEALED_UPDATE)}; its trainers must then accept it, too."
 
 
-def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None = None) -> tuple[str, ...]:
+def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any]) -> tuple[str, ...]:
     """Reject a masked task whose sums, combined with those of other tasks, would reveal one member's update.
 
-    Return a warning for each update that these sums would reveal approximately.
+    Return a warning for each update that these sums would reveal approximately, or once another task has begun.
 
     Args:
         ledger: The ledger, which is only read.
         spec: The specification for tasks:Create. Other faults in it are left to the contract.
-        ending: ID of a task that the new one replaces. That task is ignored if it has not started its first round.
 
     Raises:
         ExposureError: An update would be revealed. The error names the member, and how to avoid it.
@@ -42,9 +41,7 @@ def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any], ending:
         return ()
     if existing is not None:
         return ()
-    others = MaskedTasks(ledger)
-    if ending is not None and ledger.round(ending, 1).status == WAITING:
-        others = others.without(ending)
+    others = MaskedTasks.begun(ledger)
     more = dict(others.overweight_trainers(task))
     if more:
         weigh = joined(" and ", (f"{member} with {kept} examples" for member, kept in more.items()))
@@ -57,4 +54,18 @@ def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any], ending:
     shown = others.exposed(task)
     if shown:
         raise ExposureError("; ".join(map(str, shown)), remedy=f"{others.safe_trainers_hint(task, shown)} {_ACCEPTED}")
-    return tuple(map(str, others.approximately_exposed(task)))
+    return (*map(str, others.approximately_exposed(task)), *_rival_warnings(ledger, task))
+
+
+def _rival_warnings(ledger: FLLedger, task: Task) -> tuple[str, ...]:
+    """Return a warning if the task would reveal an update together with tasks that have not begun."""
+    from fabric_fl.ledger.masked_weights import MaskedTasks
+
+    try:
+        shown = MaskedTasks(ledger).exposed(task)
+    except LedgerFormatError:  # The trainers report this, if that task begins.
+        return ()
+    later = (
+        ". Not all of these have begun, and the trainers of the last one to begin will stop before they send anything."
+    )
+    return (joined("; ", map(str, shown)) + later,) if shown else ()

@@ -8,15 +8,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
+from fabric_fl._text import in_words
 from fabric_fl.aggregation.sizes import round_bytes, update_bytes
+from fabric_fl.ledger.group_plans import absences_survived, fewest_updates
 from fabric_fl.reporting.contributions import creation_notices
 from fabric_fl.reporting.masking_notice import unrounded_metric_warning
 from fabric_fl.reporting.validators import format_bytes, traffic_warning
 from fabric_fl.tasks.training_checks import can_narrow
 from fl_chaincode.records import Task
 from fl_chaincode.specification import narrow_bits
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 APP_DIGEST = "fabric-fl.app"
 """The key in a task's `config` for the digest of a Flower App's files. Only an app's task has it."""
@@ -33,11 +37,36 @@ def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
     """
     notices = (
         *creation_notices(task, in_form=in_form),
+        absence_notice(task, in_form=in_form),
         unrounded_metric_warning(task),
         traffic_warning(task, in_form=in_form),
         large_model_notice(task, in_form=in_form),
     )
     return tuple(filter(None, notices))
+
+
+def absence_notice(task: Task, *, in_form: bool = False) -> str:
+    """Return how many missing members a masked training task survives, and how it could survive more; otherwise ""."""
+    if task.masking is None or task.adds_up:
+        return ""
+    if survived := absences_survived(task):
+        members = "one member is" if survived == 1 else f"up to {in_words(survived)} members are"
+        return f"{task.id} goes on while {members} missing. The rest of a missing member's group sits out, too."
+    waits, count = f"{task.id} survives no absence: it waits while one member is missing.", len(task.trainers)
+    if len(task.validators) == task.q:
+        waits += " It needs all its validators (`q`)."
+    least = fewest_updates(map(len, task.groups), task.aggregation.groups)
+    if absences_survived(replace(task, min_updates=least)):
+        return f"{waits} With `min_updates` set to {least}, that member would cost only its group."
+    if len(task.groups) > 1 or count < 2 * MIN_GROUP_SIZE:
+        return waits
+    setting = "“Hide the updates, and score groups”" if in_form else "`masking` set to {groups: 2}"
+    size = count // 2
+    return (
+        f"{waits} With {setting}, that member would cost only its group. The price: members then read sums of as few "
+        f"as {in_words(size)} updates, and in a group of {in_words(size)}, {in_words(size - 1)} together can read "
+        f"the {'third' if size == MIN_GROUP_SIZE else 'remaining one'}."
+    )
 
 
 def large_model_notice(task: Task, *, in_form: bool = False) -> str:

@@ -80,7 +80,7 @@ def replace_task(
         return Replacement(old, None)
     following = replace(draft, spec={**draft.spec, "id": following_name(old.id, draft.spec["id"])})
     if REVEALED_UPDATE not in waived(accept):
-        require_no_exposed_update(ledger, following.spec, ending=old.id)
+        require_no_exposed_update(ledger, following.spec)
     if running and not status.cancelled:
         ledger.cancel_task(old.id)
     has_notified = False

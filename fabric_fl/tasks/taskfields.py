@@ -10,9 +10,10 @@ from typing import Any
 
 from fabric_fl.aggregation.millionths import ERROR_METRICS
 from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F, round_bytes
+from fabric_fl.ledger.group_plans import fewest_updates
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
-from fl_chaincode.specification import CUMULATIVE, FEDPROX, MAX_CONFIG, RULES, STEPS
+from fl_chaincode.specification import CUMULATIVE, FEDPROX, MAX_CONFIG, ROBUST, RULES, STEPS
 
 _DEFAULT_MAX_SELECTED = 8
 """How many trainers take part in each round, at most, if the file does not say it."""
@@ -117,10 +118,13 @@ FIELDS: Mapping[str, TaskField] = {
         otherwise=f"all; without `masking` at most {_DEFAULT_MAX_SELECTED}",
     ),
     "min_updates": TaskField(
-        "how many updates a model needs", otherwise="more than half of `k`; with `masking` one whole group"
+        "how many updates a model needs",
+        otherwise="more than half of `k`; with `masking` one whole group, or as many as `aggregation` compares",
     ),
     "masking": TaskField(
-        "with {groups: 1}, only the sum of a group's updates can be read", otherwise="validators read each update"
+        "with {groups: 1}, only the sum of a group's updates can be read. With several groups, a missing member costs "
+        "only its group; `members` can list each group's MSP IDs",
+        otherwise="validators read each update",
     ),
     "privacy": TaskField(
         "with {epsilon: 3}, noise protects single records, and is charged to privacy budgets", otherwise="no noise"
@@ -253,7 +257,7 @@ PARTS: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {
     "quantisation": lambda _: FIELDS["quantisation"].default,
     "scoring": lambda _: FIELDS["scoring"].default,
     "stop": _default_stop_rule_settings,
-    "masking": lambda _: {"groups": 1},
+    "masking": lambda given: {"groups": len(given["members"]) if isinstance(given.get("members"), list) else 1},
 }
 """For each nested field, a function from its given settings to the defaults of the others."""
 
@@ -274,7 +278,7 @@ def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
     spec.setdefault("q", len(validators) // 2 + 1 if isinstance(validators, list) else 1)
     spec.setdefault("k", len(trainers) if "masking" in spec else min(_DEFAULT_MAX_SELECTED, len(trainers)))
     if "min_updates" not in spec:
-        spec["min_updates"] = _default_min_updates(spec)
+        spec["min_updates"] = default_min_updates(spec)
     if "horizon_rounds" not in given:
         spec["horizon_rounds"] = _default_horizon_rounds(spec)
     # With `privacy`, the creator tests the noise before it joins, so the task must wait for that.
@@ -307,21 +311,31 @@ def _default_horizon_rounds(spec: Mapping[str, Any]) -> int:
     return max(_LEAST_HORIZON, min(usual, _HORIZON_BYTES // left_by_one))
 
 
-def _default_min_updates(spec: Mapping[str, Any]) -> int:
+def default_min_updates(spec: Mapping[str, Any]) -> int:
     """Return the default for `min_updates`, the fewest updates from which a round may produce a model.
 
-    It is the largest of three numbers: a majority of the `k` trainers selected per round, the size of a masking group
-    (at most `k`), and one more than twice the number of Byzantine trainers that the aggregation rule tolerates.
+    It is a majority of the `k` trainers selected per round, or more if the aggregation rule needs them to outvote its
+    Byzantine trainers. With masks, it is one whole group, or as many as the rule compares.
     """
-    groups, byzantine, k = (
-        _nested_setting(spec, "masking", "groups"),
-        _nested_setting(spec, "aggregation", "byzantine"),
-        spec["k"],
-    )
-    group = len(spec["trainers"]) // groups if isinstance(groups, int) and groups > 0 else 0
-    honest = 2 * byzantine + 1 if isinstance(byzantine, int) else 0
+    k, byzantine = spec["k"], _nested_setting(spec, "aggregation", "byzantine")
+    honest = 2 * byzantine + 1 if isinstance(byzantine, int) else 1
+    if not isinstance(k, int):
+        return max(1, honest)
+    if not (sizes := _group_sizes(spec)):
+        return max(k // 2 + 1, honest)
+    rule = ROBUST.get(str(_nested_setting(spec, "aggregation", "rule")))
     # A `k` below the size of a group is rejected, and the message must blame it, not this default.
-    return max(k // 2 + 1, min(group, k), honest) if isinstance(k, int) else max(1, group, honest)
+    return max(min(fewest_updates(sizes, max(honest, rule.groups if rule else 1)), k), honest, 1)
+
+
+def _group_sizes(spec: Mapping[str, Any]) -> list[int]:
+    """Return the sizes of a specification's masking groups; none if it has no masks, or invalid ones."""
+    groups, members = (_nested_setting(spec, "masking", name) for name in ("groups", "members"))
+    if isinstance(members, list):
+        return [len(group) for group in members if isinstance(group, list)]
+    trainers = len(spec["trainers"])
+    is_valid = isinstance(groups, int) and groups <= trainers
+    return [len(range(first, trainers, groups)) for first in range(groups)] if is_valid else []
 
 
 def _nested_setting(spec: Mapping[str, Any], part: str, name: str) -> Any:

@@ -26,7 +26,7 @@ from fabric_fl.reporting.budgets import privacy_sentences
 from fabric_fl.tasks.create import checked_draft
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.running_statistics import with_statistics
-from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, RECOMMENDED_SCORING
+from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, RECOMMENDED_SCORING, default_min_updates
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical
 from fl_chaincode.caller import Caller
@@ -115,8 +115,12 @@ def draft_from_form(
     if groups := values.get("groups", "").strip():
         parts = values.get("parts", "").strip()
         spec["masking"] = {"groups": _parse_whole_number(groups if parts in ("", "1") else parts)}
+        if tuple(sorted(trainers)) == tuple(like.get("trainers", ())):  # New groups could reveal updates.
+            spec["masking"] = _with_listed_groups(spec["masking"], like.get("masking") or {})
     elif not like:
         spec["sending"] = "sealed"  # An update then takes one transaction instead of two.
+    if spec["min_updates"] == "":
+        spec["min_updates"] = default_min_updates(spec)
     if "bits" in like:  # The compressed width of an update depends on whether it is masked.
         spec["bits"] = narrow_bits(is_masked="masking" in spec)
     if like:
@@ -158,6 +162,12 @@ def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
         "groups": "1" if record.get("masking") else "",
         "parts": str(record["masking"]["groups"]) if record.get("masking") else "1",
     }
+
+
+def _with_listed_groups(masking: dict[str, Any], original: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the form's `masking` with the copied task's list of `members`, unless the number of groups is changed."""
+    is_kept = "members" in original and original["groups"] == masking["groups"]
+    return masking | {"members": original["members"]} if is_kept else masking
 
 
 def _training_settings(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[str, Any]:

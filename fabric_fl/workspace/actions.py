@@ -266,7 +266,8 @@ def continue_task(
 ) -> ActionResult[Task]:
     """Create a new task that continues training from another task's latest model, optionally with different trainers.
 
-    If the old task is a statistical analysis, the new task repeats it from the start.
+    If the old task is a statistical analysis, the new task repeats it from the start. Intact masking groups are kept.
+    The partners of a removed trainer stop training too, if an update would otherwise be revealed.
 
     Args:
         connection: The creating organisation's connection and stores.
@@ -278,9 +279,10 @@ def continue_task(
         accept: The safety checks that the user has waived, such as the one against exposing a single update.
         best: Whether to continue from the model with the lowest held-out loss, and repeat the rounds after it.
     """
+    from fabric_fl.ledger.masked_weights import MaskedTasks
     from fabric_fl.models import CommittedModels
     from fabric_fl.reporting.best_model import number_to_use
-    from fabric_fl.reporting.masking_notice import difference
+    from fabric_fl.reporting.masking_notice import difference, sitting_out_notice
     from fabric_fl.tasks.continuation import next_task
     from fabric_fl.tasks.create import create_task
     from fabric_fl.tasks.masking_check import require_no_exposed_update
@@ -297,8 +299,15 @@ def continue_task(
         start = ledger.model(task, number_to_use(ledger, task))
         status = replace(status, head=replace(status.head, j=start.j, model=start.digest))
     newest = CommittedModels(ledger, connection.reader, status.task).weights(status.head.j).path.read_bytes()
-    draft = next_task(status.task, status.head, newest, name, without=without, including=including, plain=plain)
-    notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))
+    is_checked = REVEALED_UPDATE not in waived(accept)
+    partners: tuple[str, ...] = ()
+    if is_checked and status.task.masking is not None and not plain:
+        partners = MaskedTasks.begun(ledger).partners_to_sit_out(status.task, name, without, including)
+    draft = next_task(
+        status.task, status.head, newest, name, without=without, including=including, plain=plain, sitting_out=partners
+    )
+    notes = list(require_no_exposed_update(ledger, draft.spec)) if is_checked else []
+    notes += [sitting_out_notice(name, partners)] if partners else []
     created = create_task(ledger, connection.store, connection.msp_id, draft, notes.append)
     follows = [(note, "") for note in (*notes, difference(status.task, created))]
     if not status.finished:

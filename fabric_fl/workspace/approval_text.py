@@ -92,7 +92,7 @@ def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
     shared = {name: value for name, value in terms.items() if name not in ("counts", "scaling", "counted")}
     plan = {"data": shared, "trainers": list(task.trainers), "masked": task.masking is not None}
     if task.masking is not None and task.masking.groups > 1 and not is_first_formula:  # Smaller groups reveal more.
-        plan["groups"] = task.masking.groups
+        plan["groups"] = task.masking.members or task.masking.groups
     return _sha256_of_json(plan)
 
 

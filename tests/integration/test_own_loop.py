@@ -251,7 +251,7 @@ def test_a_masked_member_sends_no_zeros_and_continues_when_it_has_examples(netwo
     north = network["North"]
     north.create_task("hidden", fl.weights_of([np.zeros(2)]), rounds=2, masking={"groups": 1}, **UNSCORED)
     for number in (1, 2):
-        with pytest.raises(DataError, match=f"no examples in round {number}, .* could reveal another member's update"):
+        with pytest.raises(DataError, match=f"no examples for model {number} .* could reveal another member"):
             network.train("hidden", client=clients(number), accept=True)
     assert north.msp_id not in [update.participant for update, _ in north.ledger.updates("hidden", 2)]
 

@@ -18,19 +18,23 @@ NAMES = ("North", "South", "East")
 
 
 def network_in_memory(
-    folder: Path, notices: list[str], trainers: Sequence[Trainer | None] = (None,) * 3, **options: Any
+    folder: Path,
+    notices: list[str],
+    trainers: Sequence[Trainer | None] | None = None,
+    names: Sequence[str] = NAMES,
+    **options: Any,
 ) -> LocalNetwork:
-    """Return three registered organisations, of which North has 100,000 tokens. `notices` gets what they report.
+    """Return registered organisations, of which the first has 100,000 tokens. `notices` gets what they report.
 
     `options` are passed to each `Participant`.
     """
-    ids = [f"Org{number}MSP" for number in (1, 2, 3)]
+    ids = [f"Org{number}MSP" for number in range(1, len(names) + 1)]
     chain, resources = MemoryLedger(ids), ExitStack()
     stores = {msp_id: BlobStore(folder / msp_id / "store") for msp_id in ids}
     worker = resources.enter_context(AggregationWorker())
     chain.client(ids[0]).init_consortium()
     members, problems = {}, ProblemWatches(is_shared=True)
-    for name, msp_id, trainer in zip(NAMES, ids, trainers, strict=True):
+    for name, msp_id, trainer in zip(names, ids, trainers or [None] * len(ids), strict=True):
         private = folder / msp_id / "private"
         members[name] = me = Participant(
             msp_id,
@@ -46,6 +50,6 @@ def network_in_memory(
         )
         me._share(worker, None, problems)
         resources.enter_context(me).register(name)
-    for me in list(members.values())[:2]:
+    for me in list(members.values())[: len(ids) // 2 + 1]:
         me.ledger.issue("tokens", ids[0], 100_000)
     return LocalNetwork(members, resources)

@@ -42,7 +42,7 @@ from fl_chaincode.specification import (
     fields_of,
     narrow_bits,
 )
-from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
+from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE, Groups
 
 MAX_ARCHITECTURE = 1024 * 1024  # characters
 MAX_DATA = 256 * 1024  # characters
@@ -132,7 +132,7 @@ def _check_task_consistency(task: Task) -> None:
     if task.crossing is not None:
         _check_crossing(task)
     if task.masking is not None:
-        _check_masking(task, task.masking.groups)
+        _check_masking(task, task.masking)
     if task.bits is not None:
         _check_bits(task)
     if task.series is not None and not (task.adds_up and task.crossing is None):
@@ -163,13 +163,18 @@ def _check_privacy(task: Task, noise: str) -> None:
         raise FLError("FL-TASK-PRIVACY", f"the noise is {noise}: beyond a million nothing can be learnt")
 
 
-def _check_masking(task: Task, groups: int) -> None:
+def _check_masking(task: Task, masking: MaskingSpec) -> None:
     """Reject secure aggregation settings that could expose a single update, or that conflict with other settings.
 
     Only the sums of masking groups are visible, so the aggregation rule needs enough groups to compare, and updates
     cannot be scored by ``leave-one-out``, which needs to read each single update.
     """
-    smallest = len(task.trainers) // groups
+    groups, smallest = masking.groups, len(task.trainers) // masking.groups
+    if masking.members is not None:
+        listed = sorted(member for group in masking.members for member in group)
+        if len(masking.members) != groups or tuple(listed) != task.trainers:
+            raise _masking_error(f"masking.members must list {groups} groups, with each trainer in exactly one")
+        smallest = min(len(group) for group in masking.members)
     if smallest < MIN_GROUP_SIZE:
         raise _masking_error(f"{groups} groups of {len(task.trainers)} trainers: each needs {MIN_GROUP_SIZE} members")
     if task.k != len(task.trainers):
@@ -317,7 +322,17 @@ def _decode_masking_spec(what: str, value: Any) -> MaskingSpec:
         return MaskingSpec(
             groups=fields.integer("groups", 1, args.MAX_LIST),
             v=fields.integer("v", MASKING, MASKING) if "v" in fields else None,
+            members=fields.take("members", _decode_groups) if "members" in fields else None,
         )
+
+
+def _decode_groups(what: str, value: Any) -> Groups:
+    """Decode the lists of each masking group's members, and sort them as computed groups are."""
+    return tuple(sorted(args.elements(what, value, _decode_group, low=1)))
+
+
+def _decode_group(what: str, value: Any) -> tuple[str, ...]:
+    return tuple(sorted(args.elements(what, value, args.msp_id, low=MIN_GROUP_SIZE, distinct=True)))
 
 
 def _decode_privacy_spec(what: str, value: Any) -> PrivacySpec:

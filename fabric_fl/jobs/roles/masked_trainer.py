@@ -8,8 +8,9 @@ keys and updates in the private folder. `j` numbers the models, and differs from
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
@@ -19,28 +20,35 @@ from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.self_test import require_reference_masks
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob, replace_mask
 from fabric_fl.jobs.context import JobContext
-from fabric_fl.jobs.journal import MaskingEntry, Member, UpdateEntry
+from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import own_update
 from fabric_fl.learning import TrainResult
 from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.trainer import abilities
+from fabric_fl.learning.trainer import SkippedRound, abilities
 from fabric_fl.learning.trainer_checks import require_count
-from fabric_fl.ledger import LedgerRefused
+from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.differencing import ExposedUpdate, ExposureError, exposures_to_accept
+from fabric_fl.ledger.group_plans import can_go_on_without
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.ledger.populations import population_in
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.ledger.waiting import sitting_out
 from fabric_fl.ledger.weights import unequal_weights_warning
+from fabric_fl.reporting.series_names import new_keys_advice
 from fl_chaincode.canonical import decode
-from fl_chaincode.records import OPEN, Masking, Round, Task
+from fl_chaincode.records import CLOSE, OPEN, Masking, Round, Task
 
 if TYPE_CHECKING:
     from fabric_fl.aggregation.masking.narrow import NarrowUpdate
     from fabric_fl.jobs.scaffold import Scaffold
 
 logger = logging.getLogger(__name__)
+
+
+class _NoExamplesError(Exception):
+    """The trainer has no examples for the round's model."""
 
 
 class _EarlierUpdate(NamedTuple):
@@ -73,6 +81,7 @@ class MaskedRole:
         self._train = train
         self._scaffold = scaffold
         self._trained: dict[int, TrainResult] = {}  # by model number: results of training early to count the examples
+        self._skipped: int | None = None  # the model for which the trainer has no examples
         self._has_warned = False
         self._compared: str | None = None  # the newest earlier analysis when the table was last compared
         self._masking: MaskingEntry | None = None  # cached once the group's keys are verified
@@ -81,13 +90,13 @@ class MaskedRole:
         """Join the task with a new masking key, which is stored durably before the transaction is sent."""
         context = self._context
         require_reference_masks()
-        self._require_no_exposure_by_membership()
+        accepted = self._require_no_exposure_at_joining()
         with context.journal.locked():
             entry = context.journal.masking()
             if entry is None:
                 key = MaskingKey.generate()
                 entry = MaskingEntry(key.private.hex(), self._aggregation_weight(status.round))
-                context.journal.record_masking(entry)
+            context.journal.record_masking(replace(entry, accepted=accepted))
         self._send_join_transaction(entry, self._table_version())
         context.done("joined", status.round.number)
 
@@ -143,42 +152,43 @@ class MaskedRole:
                 f"`fabric-fl task cancel {joined.task}`.",
             )
 
-    def _require_no_exposure_by_membership(self) -> None:
+    def _require_no_exposure_at_joining(self) -> tuple[str, ...]:
         """Raise ExposureError if subtracting other masked tasks' sums from this task's would reveal a member's update.
 
-        This happens, for example, if two tasks' trainers differ by one organisation. The user can waive this check. An
-        update that would be revealed only approximately gives a warning.
-        """
-        others = self._masked_tasks()
-        shown = others.exposed(self._context.task)
-        self._reject_exposures(shown, lambda: others.safe_trainers_hint(self._context.task, shown))
-        for case in exposures_to_accept(
-            self._context.task, others.approximately_exposed(self._context.task), self._context.msp_id
-        ):
-            logger.warning("%s: %s", self._context.task.id, case)
-
-    def _require_no_exposure_by_weights(self) -> None:
-        """Raise ExposureError if subtracting other masked tasks' sums from this task's would reveal a member's update.
-
-        This check uses what is known only once the members have joined: their aggregation weights, and whether their
-        tables have changed between tasks. The check that needs only the tasks' lists of trainers was made before this
-        organisation joined. The user can waive this check.
+        This happens, for example, if two tasks' trainers differ by one organisation. The user can waive this check;
+        return the exposures that are accepted that way. An update that would be revealed only approximately gives a
+        warning.
         """
         task, others = self._context.task, self._masked_tasks()
-        known = {(case.member, case.to) for case in others.exposed(task, use_weights=False)}
-        shown = tuple(case for case in others.exposed(task) if (case.member, case.to) not in known)
-        why = "use the same table as in" if task.max_examples == 1 else "have other weights than in"
-        self._reject_exposures(
-            shown,
-            lambda: (
-                f"Nothing was sent. Some organisations {why} {', '.join(shown[0].tasks[1:])}: ask the creator to end "
-                f"this task with `fabric-fl task cancel {task.id}`."
-            ),
-        )
+        shown = others.exposed(task)
+        accepted = self._reject_exposures(others, shown, lambda: others.safe_trainers_hint(task, shown))
+        for case in exposures_to_accept(task, others.approximately_exposed(task), self._context.msp_id):
+            logger.warning("%s: %s", task.id, case)
+        return tuple(map(_exposure_name, accepted))
+
+    def _require_no_new_exposure(self, accepted: Collection[str]) -> None:
+        """Raise ExposureError if the task would reveal an update, unless that was `accepted` when joining, or is now.
+
+        This check comes before the first update. It knows what the one at joining could not: the members' aggregation
+        weights, whether their tables have changed between tasks, and which other tasks have begun since.
+        """
+        task, others = self._context.task, self._masked_tasks()
+        shown = tuple(case for case in others.exposed(task) if _exposure_name(case) not in accepted)
+
+        def remedy() -> str:
+            why = "use the same table as in" if task.max_examples == 1 else "have other weights than in"
+            cause = f"Some organisations {why} {', '.join(shown[0].tasks[1:])}"
+            if _exposure_name(shown[0]) in map(_exposure_name, others.exposed(task, use_weights=False)):
+                cause = "Another of these tasks has begun first"
+            return (
+                f"Nothing was sent. {cause}: ask the creator to end this task with `fabric-fl task cancel {task.id}`."
+            )
+
+        self._reject_exposures(others, shown, remedy)
 
     def _masked_tasks(self) -> MaskedTasks:
         """Return a checker for differencing attacks, which subtract tasks' sums to reveal one member's update."""
-        return MaskedTasks(self._context.ledger, same_populations=self._same_populations())
+        return MaskedTasks.begun(self._context.ledger, self._same_populations())
 
     def _same_populations(self) -> frozenset[str]:
         """Return the IDs of other study populations that may share patients with this task's study population.
@@ -189,21 +199,27 @@ class MaskedRole:
         population, private = population_in(self._context.task), self._context.private
         return frozenset() if private is None else Patients.as_answered(population, private).same_populations
 
-    def _reject_exposures(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
+    def _reject_exposures(
+        self, others: MaskedTasks, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]
+    ) -> tuple[ExposedUpdate, ...]:
         """Raise ExposureError if subtracting the sums of several masked tasks would reveal a single member's update.
 
-        If the user has waived this check, only log a warning. The updates of the task's other trainers are ignored,
-        because their jobs make the same check, unless the risk comes from an overlap of patients that only this
-        organisation knows of.
+        If the user has waived this check, log a warning, and return the exposures concerned. The updates of the task's
+        other trainers are ignored, because their jobs make the same check, unless the task could reveal them without
+        those jobs, or the risk comes from an overlap of patients that only this organisation knows of.
 
         Args:
+            others: The ledger's masked tasks.
             shown: The updates that could be revealed.
             remedy: Function that returns the advice for the error message.
         """
         context = self._context
         concerned = exposures_to_accept(context.task, shown, context.msp_id)
+        if shown:
+            defenceless = others.exposed_without_consent(context.task)
+            concerned = tuple(case for case in shown if case in concerned or case.member in defenceless)
         if shown and self._same_populations():  # The others may not know that two populations are the same people.
-            visible = {case.member for case in MaskedTasks(context.ledger).exposed(context.task)}
+            visible = {case.member for case in MaskedTasks.begun(context.ledger).exposed(context.task)}
             concerned = tuple(case for case in shown if case in concerned or case.member not in visible)
         if concerned and REVEALED_UPDATE not in waived(context.options.accept):
             raise ExposureError(
@@ -212,11 +228,51 @@ class MaskedRole:
             )
         for case in concerned:
             logger.warning("%s joins %s, although %s", context.msp_id, context.task.id, case)
+        return concerned
+
+    def must_sit_out(self, round_: Round) -> bool:
+        """Return whether this organisation has no update for a round: it has no examples for it, or no key."""
+        return self._skipped == round_.j or self.members() is None
+
+    def sit_out(self, status: TaskStatus) -> bool:
+        """Tell the others not to wait for this organisation's update, by a vote to close; return whether it voted.
+
+        One that does not validate cannot vote, so the others wait until they find it silent.
+
+        Raises:
+            DataError: The trainer has no examples, and the round cannot do without its group.
+        """
+        context, round_, out = self._context, status.round, sitting_out(status)
+        if self._skipped == round_.j:
+            self._require_dispensable(round_, out)
+        if context.msp_id in out or context.msp_id not in round_.validators:
+            return False
+        context.ledger.vote(context.task.id, round_.number, CLOSE, round_.attempt)
+        context.done("voted to close", round_.number)
+        return True
+
+    def _require_dispensable(self, round_: Round, out: Collection[str] = ()) -> None:
+        """Raise DataError unless a model is possible without this organisation and the trainers that are `out`."""
+        context = self._context
+        unselected = set(context.task.trainers).difference(round_.selected)
+        if not can_go_on_without(context.task, {context.msp_id, *out, *unselected}):
+            raise self._no_examples_error(round_, "the task cannot do without its group")
+
+    def _no_examples_error(self, round_: Round, obstacle: str) -> DataError:
+        """Return the error for a round without examples. It has no waiver, because the partners bear the risk."""
+        return DataError(
+            f"{self._context.msp_id} has no examples for model {round_.j} of the masked task {round_.task}, and "
+            f"{obstacle}. An update of zeros could reveal another member's update",
+            code="FL-DATA-EMPTY",
+            remedy="Train on earlier examples in such a round, or start again when you have new ones. "
+            "Nothing was sent.",
+        )
 
     def publish(self, round_: Round) -> bool:
         """Produce this organisation's masked update for a round, and record its digest on the ledger.
 
-        Return False, without doing so, if the masking key is not in this private folder.
+        Return False, without doing so, if the masking key is not in this private folder. If the trainer has no
+        examples, nothing is sent either, and the organisation sits out this model.
 
         An update that is already saved for the round is reused. The ledger accepts one digest per member and round, and
         only that file leaves the private folder. So two files with the same masks, whose difference would be unmasked,
@@ -234,13 +290,33 @@ class MaskedRole:
             entry = context.journal.update(round_.number)
             # `opened` differs if the ledger was restored and repeats the round.
             if entry is None or entry.opened != opened:
-                entry = self._mask_and_journal_update(round_, masking, opened)
+                try:
+                    entry = self._mask_and_journal_update(round_, masking, opened)
+                except _NoExamplesError:
+                    self._skip(round_)
+                    return False
         self._publisher.sync()
         if context.spending is not None:
             context.spending.restore_ledger()
         context.ledger.publish_update(context.task.id, round_.number, digest=entry.digest, size=entry.size)
         context.done("submitted", round_.number)
         return True
+
+    def _skip(self, round_: Round) -> None:
+        """Sit out a round's model, also if the round is repeated, and notify the user."""
+        self._require_dispensable(round_)
+        self._skipped = round_.j
+        self._context.notify(
+            f"Your organisation has no examples for model {round_.j} of {round_.task}, and sends nothing. Its masking "
+            "group sits out this model."
+        )
+
+    def _result(self, round_: Round) -> TrainResult:
+        """Return the result of training for a round; raise `_NoExamplesError` in place of zeros, which hide nothing."""
+        result = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
+        if isinstance(result, SkippedRound):
+            raise _NoExamplesError
+        return result
 
     def _aggregation_weight(self, round_: Round) -> int:
         """Return the weight of this organisation's update in every round of a masked task: its number of examples.
@@ -252,7 +328,10 @@ class MaskedRole:
         context = self._context
         count = abilities(context.trainer).num_examples
         if count is None:
-            self._trained[round_.j] = self._train(round_.j, round_.number)
+            try:
+                self._trained[round_.j] = self._result(round_)
+            except _NoExamplesError:
+                raise self._no_examples_error(round_, "needs them to fix its weight before it joins") from None
             examples = self._trained[round_.j].num_examples
         else:
             examples = require_count(count(context.training), f"{type(context.trainer).__name__}.num_examples returned")
@@ -296,8 +375,7 @@ class MaskedRole:
         records = {} if entry is not None and entry.members else self._join_records()
         if entry is None or (records and records[context.msp_id].public != entry.key.public):
             if not self._has_warned:
-                text = "%s has joined %s with a key that is not in this private folder, and cannot mask here"
-                logger.warning(text, context.msp_id, context.task.id)
+                context.notify(self._lost_key_notice())
                 self._has_warned = True
             return None
         if entry.members:
@@ -310,11 +388,22 @@ class MaskedRole:
         warning = unequal_weights_warning({name: member.num_examples for name, member in members.items()})
         if warning is not None:
             logger.warning("%s: %s", context.task.id, warning)
-        self._require_no_exposure_by_weights()
+        self._require_no_new_exposure(entry.accepted)
         self._require_table_not_older(records[context.msp_id])
         entry = replace(entry, members=members)
         context.journal.record_masking(entry)
         return entry
+
+    def _lost_key_notice(self) -> str:
+        """Return what the loss of this organisation's masking key means for the task, and the ways on."""
+        context, task = self._context, self._context.task
+        effect = "goes on without your group" if can_go_on_without(task, {context.msp_id}) else "waits for you"
+        advice, command = new_keys_advice(context.ledger, task)
+        return (
+            f"{context.msp_id} has joined {task.id} with a key that is not in this private folder, and cannot mask "
+            f"here. The task {effect}. If a backup has {context.journal.masking_path}, restore that file, and this job "
+            f"trains again. {advice} Ask the creator to run `{command}`."
+        )
 
     def _require_signed_key(self, record: Masking) -> None:
         """Raise MaskingError unless a member's masking key on the ledger is the one in its signed join transaction.
@@ -380,7 +469,7 @@ class MaskedRole:
         elif bits == 16:
             masked = self._narrow_update(round_, header, weighting).masked(mask)
         else:
-            trained = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
+            trained = self._result(round_)
             masked = masked_blob(header, weighting, trained.delta, mask)
             if self._scaffold is not None:
                 # `unit` undoes the weighting, and so converts the sent integers back to changes of model weights.
@@ -396,7 +485,7 @@ class MaskedRole:
         from fabric_fl.aggregation.masking.narrow import NarrowUpdate, shared_shifts
 
         shifts = shared_shifts(self._committed_changes(round_.j - 1), weighting.f, weighting.bound)
-        trained = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
+        trained = self._result(round_)
         update = NarrowUpdate.of(header, weighting, trained.delta, shifts, self._context.statistics_in(trained.delta))
         if update.clipped:
             most = max(update.clipped, key=update.clipped.__getitem__).partition(":")[2]
@@ -473,6 +562,19 @@ class MaskedRole:
     def _read_own_update(self, number: int, digest: str, size: int, validators: Iterable[str]) -> MaskedBlob | None:
         path = own_update(self._context, number, digest, size, validators)
         return None if path is None else decode_masked(path.read_bytes())
+
+
+def _exposure_name(case: ExposedUpdate) -> str:
+    """Return the text under which the journal notes an accepted exposure: whose update, and who can read it."""
+    return f"{case.member} to {case.to or 'everybody'}"
+
+
+def has_lost_key(ledger: FLLedger, private: Path, msp_id: str, task: str) -> bool:
+    """Return whether a job for a masked task has run in this private folder, which lacks the key that has joined it."""
+    if not (private / task).is_dir():  # The organisation may train on another machine.
+        return False
+    joined, entry = ledger.records(Masking, {"task": task, "participant": msp_id}), Journal(private, task).masking()
+    return any(entry is None or entry.key.public != record.public for record in joined)
 
 
 def groups_of(task: Task) -> tuple[tuple[str, ...], ...]:

@@ -72,11 +72,15 @@ class TrainerRole:
     Args:
         context: The job's context.
         publisher: The model publisher, which is synced to disk before an update is submitted.
+
+    Attributes:
+        sat_out: The numbers of the masked rounds for which this job had no update, and has told the user why.
     """
 
     def __init__(self, context: JobContext, publisher: ModelPublisher) -> None:
         self._context = context
         self._publisher = publisher
+        self.sat_out: set[int] = set()
         self._checked = False
         self._comparisons: list[BaselineComparison | None] | None = None
         self._awaited: tuple[int, ModelBlob] | None = None
@@ -117,6 +121,11 @@ class TrainerRole:
         if status.renewal is not None and self._masked.join_again(status):
             return True
         sends = status.is_update_due
+        if sends and round_.groups is not None and self._masked.must_sit_out(round_):
+            self.sat_out.add(round_.number)
+            return self._masked.sit_out(status)
+        if sends:
+            self.sat_out.discard(round_.number)  # A lost key may have been restored meanwhile.
         if sends and (self._awaits_sponsor(status) or not self._is_update_ready(round_)):
             return False
         if sends and round_.groups is not None:
@@ -425,6 +434,8 @@ class TrainerRole:
         )
         result = train_and_validate(context.trainer, training, model, context.seeds.training(j, number))
         if isinstance(result, SkippedRound):
+            if context.task.masking is not None:
+                return result
             context.notify(f"Your organisation has no examples for model {j} of {training.id}, and sends no change.")
         elif not kind_of(training.kind).adapter:  # A kind with an adapter, such as an analysis, may send only zeros.
             require_change(context.trainer, training, result)

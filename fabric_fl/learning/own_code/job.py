@@ -50,7 +50,8 @@ class Job:
             with which a PyTorch loop is differentially private.
         examples: The number of training examples, in a task from `weights_of`; otherwise 0.
         config: The task's `config`, which its creator has chosen.
-        skip: Call it to send zeros in a round without examples. A task with masks or noise does not allow it.
+        skip: Call it in a round without examples, to send zeros, or with masks to sit out. A task with noise does not
+            allow it, nor does a masked one that needs the organisation's group.
     """
 
     epochs: int

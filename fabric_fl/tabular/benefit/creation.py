@@ -66,7 +66,7 @@ def why_no_benefit(ledger: FLLedger, task: Task) -> str:
     elif ledger.round(benefit_task.id, 1).status != WAITING:
         return ""
     try:
-        exposed = MaskedTasks(ledger).exposed(benefit_task)
+        exposed = MaskedTasks.begun(ledger).exposed(benefit_task)
     except LedgerFormatError as error:
         return f"The combined benefit is not computed: {error.message}."
     if not exposed:

@@ -199,7 +199,7 @@ def _form_values(snapshot: Snapshot, sent: QueryParams) -> dict[str, Any]:
     fields |= given
     fields |= _masking_fields(sent.get("updates"), fields["groups"].strip(), fields["parts"].strip())
     trainers, validators = len(fields["trainers"]), len(fields["validators"])
-    together = trainers if fields["groups"] else min(2, trainers)
+    together = "" if fields["groups"] else min(2, trainers)  # With masks, the default follows the chosen groups.
     # Defaults: the quorum `q` is a majority of the validators, and each round selects all trainers (`k`).
     numbers = {"q": validators // 2 + 1, "k": trainers, "min_updates": together}
     return {**{name: str(number) for name, number in numbers.items()}, **fields}

@@ -10,7 +10,7 @@ from fabric_fl.ledger import FLLedger, LedgerFormatError
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.ledger.newer_tasks import read_listed
 from fabric_fl.reporting.nextstep import next_steps
-from fabric_fl.reporting.series_names import disclosure
+from fabric_fl.reporting.series_names import consequence
 from fabric_fl.reporting.visibility import who_reads
 
 MASKED = {"masking": {"groups": 1}, "k": 3, "min_updates": 3}
@@ -78,7 +78,10 @@ def test_differencing_check_fails_only_if_it_needs_the_newer_task(consortium, is
         with pytest.raises(LedgerFormatError, match=r"whether task-1 reveals .* created newer: .* training\.warmup"):
             known.exposed(task)
         assert who_reads(task, known=known)[-1].startswith("it cannot be checked whether task-1 reveals")
-        assert disclosure(ledger, replace(task, trainers=(*task.trainers, "Org4MSP")), "next", ["Org4MSP"]) == ""
+        assert consequence(ledger, replace(task, trainers=(*task.trainers, "Org4MSP")), "next", ["Org4MSP"]) == (
+            "",
+            False,
+        )
     else:
         assert known.exposed(task) == ()
 

@@ -119,13 +119,25 @@ def test_a_coordinator_who_is_logged_in_creates_the_task_and_the_page_takes_it_o
 
 def test_form_masks_updates_by_default(pages):
     form = dict(Form(pages.get("/tasks/new").text).sent)
-    assert (form["updates"], form["min_updates"]) == ("masked", "3")
+    assert (form["updates"], form["min_updates"]) == ("masked", "")
+    assert "It would create this task." in verdict(pages, updates="masked", min_updates="")
     assert "Updates are masked in 1 group" in verdict(
         pages, masks="asked", groups="1", min_updates="3", scoring="standing"
     )
     unticked = verdict(pages, masks="asked", scoring="standing")
     assert "Validators can read each update, but not the records." in unticked
     assert "FL-TASK-MASKING" in verdict(pages, masks="asked", groups="1", trainers=[ORG1, ORG2], k="2", min_updates="2")
+
+
+def test_groups_from_the_form_survive_an_absence_and_a_single_group_of_six_is_told_of_them(tmp_path, monkeypatch):
+    monkeypatch.setattr("contract.contract_scenario.ORGANISATIONS", tuple(f"Org{number}MSP" for number in range(1, 7)))
+    scenario = RecordedScenario(organisations=6)
+    six = {"trainers": scenario.organisations, "k": "6", "min_updates": "", "budget": "0"}
+    with ServedPages(scenario.ledger, tmp_path, ORGANISATION) as pages:
+        masked, grouped = (verdict(pages, updates=each, **six) for each in ("masked", "grouped"))
+
+    assert "With “Hide the updates, and score groups”, that member would cost only its group." in masked
+    assert "goes on while one member is missing" in grouped
 
 
 def test_one_choice_decides_between_masks_and_scores_and_the_form_has_the_notices_of_python(tmp_path):
@@ -142,7 +154,9 @@ def test_one_choice_decides_between_masks_and_scores_and_the_form_has_the_notice
 
     assert notices
     for notice in notices:
-        assert re.sub(r" \(Org.MSP\)", "", notice.partition(". ")[0]) in masked  # Pages omit MSP IDs.
+        assert (
+            re.sub(r" \(Org.MSP\)", "", notice.partition(". ")[0])[1:] in masked
+        )  # Pages omit MSP IDs, and capitalise.
     assert "choose “Pay by contribution”" in masked
     assert "tick them under “They check and score”" in masked
     assert "is not masked: its validators can read" in scored

@@ -111,6 +111,8 @@ def test_the_form_rejects_a_masked_task_whose_sums_it_cannot_check_beside_a_newe
     scenario, masked = RecordedScenario(), {"masking": {"groups": 1}, "k": 3, "min_updates": 3, "budget": 0}
     masked["scoring"] = {"rule": "none"}
     scenario.create(**masked)
+    for number, member in enumerate(scenario.organisations, start=1):
+        scenario.call(member, "masks:Join", TASK, {"public": f"{number}" * 64, "num_examples": 1})
     usual, later = copy(scenario.ledger, tmp_path / "usual"), newer(copy(scenario.ledger, tmp_path / "later"))
 
     with usual.reading() as before, later.reading() as after:

@@ -1,0 +1,194 @@
+"""A masked task's groups: the default `min_updates`, the absences that it survives, and the next task's groups."""
+
+from dataclasses import replace
+from itertools import combinations
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+from network_in_memory import network_in_memory
+
+import fabric_fl as fl
+from fabric_fl.ledger.differencing import ExposureError
+from fabric_fl.ledger.group_plans import absences_survived
+from fabric_fl.reporting.series_names import consequence
+from fabric_fl.tasks.notices import absence_notice
+from fabric_fl.tasks.taskfields import with_defaults
+from fabric_fl.workspace.actions import continue_task
+from fabric_fl.workspace.approval_text import plan_digest
+
+MODEL = [np.zeros(2)]
+
+
+@pytest.fixture
+def notices():
+    return []
+
+
+@pytest.fixture
+def me(tmp_path, notices):
+    with network_in_memory(tmp_path, notices, names=[f"Site{number}" for number in range(1, 14)]) as network:
+        first, ledgers = network["Site1"], {each.msp_id: each.ledger for each in network.values()}
+        shared = {name: getattr(first._member, name) for name in ("msp_id", "ledger", "store", "reader")}
+        yield SimpleNamespace(create_task=first.create_task, others=ledgers, **shared)
+
+
+def trainers(count):
+    return [f"Org{number}MSP" for number in range(1, count + 1)]
+
+
+def create(me, count, groups, task="t", **fields):
+    return me.create_task(task, fl.weights_of(MODEL), trainers=trainers(count), masking={"groups": groups}, **fields)
+
+
+def begin(me, task):
+    for number, member in enumerate(task.trainers, start=16):
+        me.others[member].join_masked(task.id, f"{number:02x}" * 32, 10)
+    return task
+
+
+@pytest.mark.parametrize(
+    ("count", "groups", "rule", "least"),
+    [
+        (5, 1, "none", 5),
+        (6, 2, "none", 3),
+        (7, 2, "none", 3),
+        (10, 3, "none", 3),
+        (12, 4, "median", 9),
+        (13, 4, "krum", 9),
+        (23, 6, "trimmed-mean", 11),
+    ],
+)
+def test_by_default_a_model_needs_one_whole_group_or_as_many_as_its_rule_compares(count, groups, rule, least):
+    given = {"trainers": trainers(count), "masking": {"groups": groups}, "aggregation": {"rule": rule}}
+
+    assert with_defaults(given)["min_updates"] == least
+
+
+def test_a_repeated_call_returns_the_task_that_got_the_earlier_default(me):
+    earlier = create(me, 6, 2, min_updates=4)
+
+    assert create(me, 6, 2) == earlier
+
+
+@pytest.mark.parametrize(
+    ("count", "groups", "fields"),
+    [
+        (5, 1, {}),
+        (6, 2, {}),
+        (7, 2, {"min_updates": 4}),
+        (10, 3, {}),
+        (10, 3, {"min_updates": 4}),
+        (13, 4, {"aggregation": {"rule": "median"}}),
+        (13, 4, {"validators": trainers(3)}),
+    ],
+)
+def test_the_absences_survived_are_those_found_by_trying_all(me, count, groups, fields):
+    task = create(me, count, groups, **fields)
+
+    def goes_on(absent):
+        whole = [group for group in task.groups if not set(group) & set(absent)]
+        return sum(map(len, whole)) >= task.min_updates and len(set(task.validators) - set(absent)) >= task.q
+
+    fatal = next(size for size in range(count) if not all(map(goes_on, combinations(task.trainers, size))))
+    assert absences_survived(task) == fatal - 1
+
+
+@pytest.mark.parametrize(
+    ("count", "groups", "fields", "ending"),
+    [
+        (5, 1, {}, "t survives no absence: it waits while one member is missing."),
+        (6, 1, {}, "three updates, and in a group of three, two together can read the third."),
+        (9, 1, {}, "four updates, and in a group of four, three together can read the remaining one."),
+        (6, 2, {"min_updates": 4}, "With `min_updates` set to 3, that member would cost only its group."),
+        (6, 2, {"q": 6}, "It needs all its validators (`q`)."),
+        (
+            9,
+            3,
+            {},
+            "t goes on while up to two members are missing. The rest of a missing member's group sits out, too.",
+        ),
+    ],
+)
+def test_the_creator_is_told_how_many_absences_the_task_survives(me, notices, count, groups, fields, ending):
+    task = create(me, count, groups, **fields)
+
+    assert [notice for notice in notices if notice.endswith(ending)] == [absence_notice(task)]
+
+
+def test_an_analysis_gets_no_advice_to_form_groups(me):
+    assert absence_notice(replace(create(me, 6, 1), max_examples=1)) == ""
+
+
+def test_the_next_task_keeps_the_intact_groups_and_needs_no_waiver(me):
+    task = begin(me, create(me, 10, 3))
+    (gone, *partners), *intact = sorted(task.groups, key=len)
+
+    done = continue_task(me, "t", "t-2", without=[gone])
+
+    assert (sorted(done.record.groups), done.record.min_updates) == (sorted(intact), 3)
+    assert set(done.record.validators) == set(task.validators) - {gone}
+    advice = consequence(me.ledger, task, "t-3", [gone])
+    assert advice == (f"t-3 keeps the intact groups, and trains without {' and '.join(partners)}: in any other group, "
+                      "their sums would reveal an update.", False)  # fmt: skip
+    assert advice.notice.replace("t-3", "t-2") in [notice for notice, _ in done.notices]
+
+
+@pytest.mark.parametrize(("count", "groups"), [(9, 3), (10, 3), (11, 3), (13, 4), (8, 2)])
+def test_after_any_departure_the_next_task_reveals_only_sums_that_the_first_has_revealed(me, count, groups):
+    task = begin(me, create(me, count, groups))
+
+    for number, gone in enumerate(task.trainers):
+        following = continue_task(me, "t", f"t-{number}", without=[gone]).record
+        assert following.groups == tuple(group for group in task.groups if gone not in group)
+
+
+def test_the_same_trainers_keep_their_groups_in_every_kind_of_next_task(me):
+    task = begin(me, create(me, 12, 4))
+    second = begin(me, continue_task(me, "t", "t-2", without=[task.groups[0][0]]).record)
+    assert second.masking.members == task.groups[1:]
+
+    assert continue_task(me, "t", "t-3").record.masking == task.masking  # which earlier releases can read
+    assert continue_task(me, "t-2", "t-4").record.groups == second.groups
+    assert me.create_task("t-5", {"from": "t-2"}).groups == second.groups
+    assert me.create_task("t-6", {"from": "t-2"}, masking={"groups": 1}).groups == (second.trainers,)
+    assert me.create_task("t-7", {"from": "t-2"}, trainers=task.trainers, masking={"groups": 4}).groups == task.groups
+
+
+def test_partners_train_on_with_enough_newcomers_or_if_the_exposure_is_accepted(me):
+    task = begin(me, create(me, 6, 2))
+    (gone, *partners), intact = task.groups
+
+    renewed = continue_task(me, "t", "a", without=[gone], including=["Org7MSP", "Org8MSP"]).record
+    accepted = continue_task(me, "t", "b", without=[gone], accept="revealed-update").record
+
+    assert set(renewed.groups) == {intact, (*partners, "Org7MSP", "Org8MSP")}
+    assert set(accepted.trainers) == {*partners, *intact}
+    for including in (["Org7MSP"], partners):
+        with pytest.raises(ExposureError):
+            continue_task(me, "t", "c", without=[gone], including=including)
+
+
+@pytest.mark.parametrize(
+    ("members", "why"),
+    [
+        ([trainers(6)[:2], trainers(6)[2:]], "each needs 3 members"),
+        ([trainers(6)[:3], trainers(6)[2:]], "each trainer in exactly one"),
+        ([trainers(6)[:3], trainers(7)[4:]], "each trainer in exactly one"),
+        ([trainers(6)[:3], [*trainers(5)[3:], "Org5MSP"]], "each trainer in exactly one"),
+        (trainers(2), "must be a list"),
+        ("all", "must be a list"),
+    ],
+)
+def test_listed_groups_must_have_every_trainer_once_and_three_members_each(me, members, why):
+    with pytest.raises(fl.FabricFLError, match=why):
+        me.create_task("t", fl.weights_of(MODEL), trainers=trainers(6), masking={"members": members})
+
+
+def test_an_approval_does_not_cover_other_groups(me):
+    task = create(me, 6, 2)
+    task = replace(task, data='{"plan": {}}', model=replace(task.model, kind="logistic"))
+    (first, *rest), (second, *others) = task.groups
+    swapped = replace(task, masking=replace(task.masking, members=((first, *others), (second, *rest))))
+
+    assert plan_digest(swapped) != plan_digest(task)

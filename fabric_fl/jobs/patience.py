@@ -66,7 +66,7 @@ class Patience:
         total, waited = self._timer.elapsed(*phase), self._timer.elapsed(*phase, "stage", stage)
         if waited >= longest_wait_s(self._task):
             for member in map(self._lookout.member, awaited):
-                member.is_hung = True
+                member.is_overdue = True
             return True
         since = time.monotonic() - waited
         if has_deadline(self._task):

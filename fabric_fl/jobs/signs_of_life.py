@@ -147,14 +147,15 @@ class WatchedMember:
         asked_at: When the last look began.
         checked_at: When the last finished look began.
         silent_after: The last sign before a wait for this organisation ended in silence; None if none has.
-        is_hung: Whether it has used up the longest wait, and has not acted on the ledger or ended its step since.
+        is_overdue: Whether it has used up the longest wait, and has not acted on the ledger or ended its step since.
+        is_hung: Whether the round has also gone on without it. Until then, all may just need that long.
     """
 
     def __init__(self) -> None:
         self.sign: bytes | None = None
         self.silent_after: bytes | None = None
         self.seen_at = self.checked_at = self.asked_at = -math.inf
-        self.is_hung = False
+        self.is_overdue = self.is_hung = False
         self._is_in_one_step = False  # whether the last two signs came from the same step
         self._looking: threading.Thread | None = None
 
@@ -178,7 +179,7 @@ class WatchedMember:
             is_same_step = self.sign is not None and sign[:_HALF] == self.sign[:_HALF]
             # A job that was started again needs the long wait for its first update, before it can act on the ledger.
             if self._is_in_one_step and not is_same_step:
-                self.is_hung = False
+                self.is_overdue = self.is_hung = False
             self._is_in_one_step = is_same_step
             self.sign, self.seen_at = sign, time.monotonic()
         self.checked_at = self.asked_at
@@ -198,17 +199,22 @@ class Lookout:
         self._members: dict[str, WatchedMember] = {}
         self._began_at = time.monotonic()
         self._acts: set[tuple[str, int, str]] = set()
+        self._phase = (0, "")  # the number and status of the round in the last status
 
     def member(self, msp_id: str) -> WatchedMember:
         """Return what has been seen of an organisation so far."""
         return self._members.setdefault(msp_id, WatchedMember())
 
     def observe(self, status: TaskStatus) -> None:
-        """Note which organisations have acted on the ledger since the last status, and so are not hung."""
-        acts = set(_acts_in(status))
+        """Note who has acted on the ledger since the last status, and which overdue ones the round has left behind."""
+        acts, phase = set(_acts_in(status)), (status.round.number, status.round.status)
         for msp_id, _, _ in acts - self._acts:
-            self.member(msp_id).is_hung = False
-        self._acts = acts
+            member = self.member(msp_id)
+            member.is_overdue = member.is_hung = False
+        if phase != self._phase:
+            for member in self._members.values():
+                member.is_hung = member.is_overdue
+        self._acts, self._phase = acts, phase
 
     def look_for_first_signs(self) -> None:
         """Find out in the background which organisations give signs, while their stores still answer.

@@ -44,9 +44,9 @@ class Scene:
     def sign(self):
         self.other.note(note_name("t", OTHER)).write((self.step or secrets.token_bytes(16)) + secrets.token_bytes(16))
 
-    def observe(self, number, submitted=(), attested=()):
+    def observe(self, status, submitted=(), attested=()):
         shown = {"submitted": submitted, "attestations": attested, "reveals": {}, "votes": {}, "unsettled": ()}
-        self.lookout.observe(SimpleNamespace(round=SimpleNamespace(number=number), **shown))
+        self.lookout.observe(SimpleNamespace(round=SimpleNamespace(number=1, status=status), **shown))
 
     def wait(self, phase=1, *, signs_until=-1, restart_at=math.inf, most=20_000):
         """Return the seconds that a wait lasts, if the other shows signs of life for the first of them."""
@@ -91,17 +91,28 @@ def test_a_hung_member_gets_the_longest_wait_once_and_then_a_minute_until_it_act
     waits, seconds = scene(), []
     waits.step = step
     for phase, attested in enumerate([(), (), (), [OTHER], [OTHER]]):
-        waits.observe(1, submitted=[OTHER], attested=attested)  # An act counts only when it first shows.
+        waits.observe(phase, submitted=[OTHER], attested=attested)  # An act counts only when it first shows.
         seconds.append(waits.wait(phase, signs_until=math.inf))
 
     assert seconds == [7200, 60, 60, 7200, 60]
     assert not waits.patience.is_at_work([OTHER], "checkers")
 
 
+def test_if_all_need_longer_than_the_longest_wait_the_last_one_still_gets_it_after_the_others(scene):
+    waits = scene()
+    waits.observe("open")
+    assert waits.wait("too few updates", signs_until=math.inf) == 7200
+    waits.observe("open", submitted=["Org3MSP"])
+
+    assert waits.wait("enough updates", signs_until=600) == 600 + 180
+
+
 def test_a_hung_job_that_is_started_again_is_waited_for_although_it_cannot_act_before_it_has_trained(scene):
     waits = scene()
     waits.step = b"h" * 16
-    assert [waits.wait(phase, signs_until=math.inf) for phase in (1, 2)] == [7200, 60]
+    assert waits.wait(1, signs_until=math.inf) == 7200
+    waits.observe("sealed")
+    assert waits.wait(2, signs_until=math.inf) == 60
     waits.step = b"n" * 16
 
     assert waits.wait(3, signs_until=3600) == 3600 + 180

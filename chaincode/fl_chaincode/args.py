@@ -245,6 +245,19 @@ def between(low: int, high: int) -> Form[int]:
     return Form(decode, {"type": "integer", "minimum": low, "maximum": high}, max(low, min(1, high)))
 
 
+def _decode_pair_of_lengths(what: str, value: Any) -> tuple[int, ...]:
+    if not isinstance(value, list) or len(value) != 2:
+        raise invalid(what, "a list of two lengths")
+    return tuple(_length(f"an element of {what}", item) for item in value)
+
+
+_length = between(0, MAX_INTEGER)
+_LENGTH_SCHEMA = {"type": "integer", "minimum": 0, "maximum": MAX_INTEGER}
+pair_of_lengths: Form[tuple[int, ...]] = Form(
+    _decode_pair_of_lengths, {"type": "array", "items": _LENGTH_SCHEMA, "minItems": 2, "maxItems": 2}, (1, 1)
+)
+
+
 def two_digits(number: int) -> int:
     """Round a count to two significant digits: 1,234 becomes 1,200."""
     step = int(10 ** max(0, len(str(number)) - 2))

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fl_chaincode.canonical import H, hash_json
+from fl_chaincode.codec import Value
 
 
 def selection_rank(task: str, j: int, base: str, participant: str) -> str:
@@ -46,8 +47,12 @@ def result_digest(
     refused: Mapping[str, str],
     model: str,
     state: str,
+    lengths: Value | None = None,
 ) -> str:
-    """Return the hash of a round's outcome, on which a quorum of validators must agree; it sorts `included`."""
+    """Return the hash of a round's outcome, on which a quorum of validators must agree; it sorts `included`.
+
+    `lengths` is what the task's guard has found; None in a task without one.
+    """
     fields: dict[str, Any] = {
         "task": task,
         "round": round_number,
@@ -58,6 +63,8 @@ def result_digest(
         "model": model,
         "state": state,
     }
+    if lengths is not None:
+        fields["lengths"] = lengths.to_json()
     return hash_json("fl/result/v1", value=fields)
 
 

@@ -129,6 +129,7 @@ __all__ = [
     "Head",
     "Issue",
     "Join",
+    "Lengths",
     "Lock",
     "Mark",
     "Masking",
@@ -314,11 +315,27 @@ class Vote(Record):
 
 
 @dataclass(frozen=True)
+class Lengths(Value):
+    """What a task's guard has found up to a round: ``{"usual":[int,int],"suspects":[msp],"overlong":{msp:int}}``.
+
+    Attributes:
+        usual: the largest median length of an update in any round so far; `GuardSpec` explains the pair.
+        suspects: the trainers whose latest update was left out.
+        overlong: for each update of this round that was far longer than usual, its length in per cent of the length
+            with which it was compared. It is listed whether or not it was left out.
+    """
+
+    usual: tuple[int, ...]
+    suspects: tuple[str, ...]
+    overlong: Mapping[str, int]
+
+
+@dataclass(frozen=True)
 class Attestation(Record):
     """``attestation/<task>/<round>/<msp>``: a validator's result of recomputing a round's aggregation.
 
     ``{"task","round","organisation","attempt","version","result","included":[msp],"refused":{msp:code},"model","state",
-    "fetched":[digest],"proof","score_commitment":hash|null}``
+    "fetched":[digest],"proof","score_commitment":hash|null,"lengths":{…}}``
 
     Attributes:
         version: 1 for the validator's first attestation of the round, and one more for each later one.
@@ -330,10 +347,13 @@ class Attestation(Record):
         fetched: the digests of the updates that the validator could download.
         proof: a hash of its MSP ID and the summed updates' digest, so it must compute that digest or be told it.
         score_commitment: the hash of the scores that it reveals after the commit; null if it gives none.
+        lengths: what the task's guard has found; absent in a task without one.
     """
 
     PREFIX = "attestation"
     KEY = ("task", "round", "organisation")
+    NESTED = {"lengths": Lengths}  # noqa: RUF012 (ClassVar in the base)
+    ABSENT = ("lengths",)
 
     task: str
     round: int
@@ -348,6 +368,7 @@ class Attestation(Record):
     fetched: tuple[str, ...]
     proof: str
     score_commitment: str | None
+    lengths: Lengths | None = None
 
 
 @dataclass(frozen=True)
@@ -394,7 +415,8 @@ class Model(Record):
     """``model/<task>/<j>``: a task's j-th committed global model, with its digest and the updates that went into it.
 
     ``{"task","j","round","attempt","base":hash|null,"digest","state":hash|null,"included":[msp],"refused":{msp:code},
-    "result":hash|null,"aggregate":hash|null,"attested_by":[msp],"declarations":{msp:number},"revoked":[…]}``
+    "result":hash|null,"aggregate":hash|null,"attested_by":[msp],"declarations":{msp:number},"revoked":[…]}``,
+    and ``"lengths":{…}`` if the task has a guard.
 
     `base` is the digest of the previous model, and `state` that of the server optimiser's state. Model 0 is the initial
     model: its round is 0 and these hashes, `result` and `aggregate` are null. `revoked` is stored empty; queries fill
@@ -403,6 +425,8 @@ class Model(Record):
 
     PREFIX = "model"
     KEY = ("task", "j")
+    NESTED = {"lengths": Lengths}  # noqa: RUF012 (ClassVar in the base)
+    ABSENT = ("lengths",)
 
     task: str
     j: int
@@ -418,6 +442,7 @@ class Model(Record):
     attested_by: tuple[str, ...]  # the validators whose attestations were counted in the commit
     declarations: Mapping[str, int] = field(default_factory=dict)  # each included trainer's data declaration
     revoked: tuple[RevokedDeclaration, ...] = ()
+    lengths: Lengths | None = None
 
 
 @dataclass(frozen=True)

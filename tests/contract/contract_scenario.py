@@ -15,7 +15,7 @@ from fl_chaincode.canonical import H
 from fl_chaincode.codec import Record
 from fl_chaincode.hashes import aggregate_digest, proof, result_digest, score_commitment, update_commitment
 from fl_chaincode.memory import MemoryLedger, Transaction
-from fl_chaincode.records import ACTIVE, Entry, Participant, Supply
+from fl_chaincode.records import ACTIVE, Entry, Lengths, Participant, Supply
 
 EVERY_ROLE = "trainer,validator,coordinator,auditor,admin"
 ORG1, ORG2, ORG3, ORG4, ORG5 = ORGANISATIONS
@@ -216,6 +216,7 @@ class Scenario:
         scores: Mapping[str, int] | None = None,
         new: Mapping[str, int] | None = None,
         openings: Sequence[Mapping[str, Any]] = (),
+        lengths: Mapping[str, Any] | None = None,
     ) -> dict[str, Any]:
         """What an organisation attests; `wrong` makes its sum another one."""
         round_ = self.round(number, task)
@@ -233,7 +234,9 @@ class Scenario:
         return {
             "attempt": attempt,
             "version": version,
-            "result": result_digest(task, number, attempt, base, took, outcast, model, state),
+            "result": result_digest(
+                task, number, attempt, base, took, outcast, model, state, lengths and Lengths.from_json(lengths)
+            ),
             "included": took,
             "refused": outcast,
             "model": model,
@@ -242,6 +245,7 @@ class Scenario:
             "proof": proof(task, number, attempt, who, aggregate),
             "score_commitment": commitment,
             "openings": list(openings),
+            **({} if lengths is None else {"lengths": lengths}),
         }
 
     def attest(self, who: str, number: int, task: str = TASK, **deviation: Any) -> dict[str, Any]:

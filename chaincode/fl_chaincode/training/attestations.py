@@ -14,12 +14,13 @@ from typing import Any
 from fl_chaincode import args, lookup
 from fl_chaincode.args import Fields
 from fl_chaincode.caller import Caller
+from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.errors import FLError
 from fl_chaincode.hashes import result_digest
 from fl_chaincode.incentives import scores
-from fl_chaincode.records import ABORTED, COMMITTED, OPEN, Attestation, Opening, Reveal, Round
+from fl_chaincode.records import ABORTED, COMMITTED, OPEN, Attestation, Lengths, Opening, Reveal, Round
 from fl_chaincode.responses import Attested
-from fl_chaincode.specification import KRUM_EXCLUDED
+from fl_chaincode.specification import KRUM_EXCLUDED, TOO_LONG
 from fl_chaincode.state import Reader, Writer
 
 
@@ -28,7 +29,8 @@ class AttestationClaim:
     """The third argument of attestations:Submit: a validator's result of recomputing a round.
 
     ``{"attempt","version","result","included":[msp],"refused":{msp:code},"model","state","fetched":[digest],"proof",
-    "score_commitment":hash|null,"openings":[{"round","nonce","scores","metrics"}]}``
+    "score_commitment":hash|null,"openings":[{"round","nonce","scores","metrics"}]}``, and in a task with a guard
+    ``"lengths":{"usual":[int,int],"suspects":[msp],"overlong":{msp:int}}``.
 
     `model` and `state` are the digests of the new model and the server optimiser's state, and `result` hashes them with
     `included` and `refused`. `proof` hashes the validator's ID with the digest of the summed updates. Before the
@@ -54,12 +56,22 @@ def attestation_claim(what: str, text: str) -> AttestationClaim:
             "fetched": fields.sorted_unique("fetched", args.digest),
             "proof": fields.take("proof", args.digest),
             "score_commitment": fields.take("score_commitment", args.nullable(args.digest)),
+            "lengths": fields.take("lengths", args.nullable(_decode_lengths)) if "lengths" in fields else None,
         }
         openings = fields.take("openings", lambda what, value: args.elements(what, value, scores.numbered_opening))
     numbers = [number for number, _ in openings]
     if len(frozenset(numbers)) != len(numbers):
         raise args.invalid(f"{what}.openings", "of different rounds")
     return AttestationClaim(record, tuple(openings))
+
+
+def _decode_lengths(what: str, value: Any) -> Lengths:
+    with Fields(what, value) as fields:
+        return Lengths(
+            usual=fields.take("usual", args.pair_of_lengths),
+            suspects=fields.sorted_unique("suspects", args.msp_id),
+            overlong=fields.mapping("overlong", args.msp_id, args.between(1, MAX_INTEGER)),
+        )
 
 
 def submit_keys(caller: Caller, task_id: str, number: int, claim: AttestationClaim) -> list[str]:
@@ -115,8 +127,12 @@ def _check_content(state: Writer, round_: Round, attestation: Attestation) -> No
         attestation.refused,
         attestation.model,
         attestation.state,
+        attestation.lengths,
     ):
         raise FLError("FL-ATTESTATION-RESULT", "the result does not follow from the other fields")
+    if attestation.lengths is not None and lookup.task(state, attestation.task).guard is None:
+        raise FLError("FL-ATTESTATION-RESULT", f"task {attestation.task} has no guard, so its results have no lengths")
+    compared = (KRUM_EXCLUDED,) if attestation.lengths is None else (TOO_LONG,)
     covered = (*attestation.included, *attestation.refused)
     if len(frozenset(covered)) != len(covered):
         raise FLError("FL-ATTESTATION-INCLUDED", "a participant is both included and refused")
@@ -124,14 +140,13 @@ def _check_content(state: Writer, round_: Round, attestation: Attestation) -> No
     for participant, reveal in zip(covered, reveals, strict=True):
         if reveal is None:  # A reveal also shows that the trainer submitted before the round was sealed.
             raise FLError("FL-ATTESTATION-INCLUDED", f"{participant} has not revealed")
-        # A validator must have fetched the updates that it includes, and those that the aggregation rule Krum excludes
-        # as outliers. It can refuse others without fetching them, for example if their size is wrong.
-        used = participant in attestation.included or attestation.refused.get(participant) == KRUM_EXCLUDED
+        # A validator must have fetched the updates that it includes, and those that Krum or the guard leaves out
+        # after comparing them. It can refuse others without fetching them, for example if their size is wrong.
+        used = participant in attestation.included or attestation.refused.get(participant) in compared
         if used and reveal.digest not in attestation.fetched:
             raise FLError("FL-ATTESTATION-FETCHED", f"the digest of {participant}'s update is not in fetched")
     if len(attestation.included) < round_.min_updates:
-        # Krum keeps only some valid updates, so `weighed` also counts those that it compared and excluded.
-        weighed = lookup.task(state, attestation.task).aggregation.weighed(attestation.included, attestation.refused)
+        weighed = lookup.task(state, attestation.task).weighed(attestation.included, attestation.refused)
         if not attestation.included or weighed < round_.min_updates:
             raise FLError("FL-ROUND-MIN-UPDATES", f"{weighed} of {round_.min_updates} updates are included")
     if attestation.score_commitment is not None and lookup.task(state, attestation.task).scoring.rule == "none":

@@ -16,6 +16,7 @@ from fl_chaincode.specification import (
     ALGORITHMS,
     CUMULATIVE,
     FEDPROX,
+    GUARD_RULE,
     MASKING,
     MAX_CONFIG,
     ROBUST,
@@ -30,6 +31,7 @@ from fl_chaincode.specification import (
     CrossingSpec,
     Decimal,
     Fraction,
+    GuardSpec,
     MaskingSpec,
     ModelSpec,
     PrivacySpec,
@@ -47,6 +49,7 @@ from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE, Groups
 MAX_ARCHITECTURE = 1024 * 1024  # characters
 MAX_DATA = 256 * 1024  # characters
 MAX_BOUND = 2**31 - 1  # An unmasked update is stored as int32.
+MAX_FRACTION_BITS = 52
 MAX_NOISE_DIGITS = 6
 PARTIES = 4
 """The number of parties in a linked analysis."""
@@ -104,6 +107,7 @@ def specification(what: str, text: str) -> Task:
             sending=fields.take("sending", args.nullable(args.one_of("sealed"))) if "sending" in fields else None,
             bits=fields.take("bits", args.nullable(_BITS)) if "bits" in fields else None,
             config=fields.take("config", args.nullable(args.text(MAX_CONFIG))) if "config" in fields else None,
+            guard=fields.take("guard", args.nullable(_decode_guard_spec)) if "guard" in fields else None,
         )
     _check_task_consistency(task)
     return task
@@ -135,6 +139,8 @@ def _check_task_consistency(task: Task) -> None:
         _check_masking(task, task.masking)
     if task.bits is not None:
         _check_bits(task)
+    if task.guard is not None:
+        _check_guard(task)
     if task.series is not None and not (task.adds_up and task.crossing is None):
         raise FLError("FL-TASK-SERIES", "only a study is repeated: masking.groups and max_examples must be 1")
 
@@ -197,6 +203,15 @@ def _check_bits(task: Task) -> None:
     if task.bits != (narrow := narrow_bits(is_masked=task.masking is not None)):
         why = "are too few for a masked sum" if task.masking else "are for tasks with masking"
         raise FLError("FL-TASK-SPEC", f"{task.bits} bits {why}: choose bits {narrow} or 32")
+
+
+def _check_guard(task: Task) -> None:
+    """Reject a guard that could not measure single updates, or that would take updates away from a robust rule."""
+    if task.masking is not None:
+        raise FLError("FL-TASK-SPEC", "the guard measures each update, which masking hides: leave out one of them")
+    if not ROBUST[task.aggregation.rule].weighted:
+        rule = task.aggregation.rule
+        raise FLError("FL-TASK-SPEC", f"the rule {rule} already withstands an overlong update: leave out the guard")
 
 
 def _check_crossing(task: Task) -> None:
@@ -279,7 +294,9 @@ def _decode_optimiser_setting(fields: Fields, name: str) -> str:
 
 def _decode_quantisation_spec(fields: Fields) -> QuantisationSpec:
     with fields:
-        return QuantisationSpec(f=fields.integer("f", 0, 52), bound=fields.integer("bound", 1, MAX_BOUND))
+        return QuantisationSpec(
+            f=fields.integer("f", 0, MAX_FRACTION_BITS), bound=fields.integer("bound", 1, MAX_BOUND)
+        )
 
 
 def _decode_bits(what: str, value: Any) -> int | None:
@@ -304,6 +321,16 @@ def _decode_aggregation_spec(fields: Fields) -> AggregationSpec:
         if ROBUST[rule].weighted and "heaviest" in fields:
             options["heaviest"] = fields.integer("heaviest", 1, 1_000_000)
     return AggregationSpec(rule, **options)
+
+
+def _decode_guard_spec(what: str, value: Any) -> GuardSpec:
+    with Fields(what, value) as fields:
+        return GuardSpec(
+            v=fields.integer("v", GUARD_RULE, GUARD_RULE),
+            first=fields.take("first", args.pair_of_lengths),
+            statistics=fields.sorted_unique("statistics", _POSITION, low=1) if "statistics" in fields else None,
+            usual=fields.take("usual", args.pair_of_lengths) if "usual" in fields else None,
+        )
 
 
 def _decode_scoring_spec(fields: Fields) -> ScoringSpec:

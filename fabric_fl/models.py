@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from fabric_fl.aggregation import BlobFile, Layout, ModelBlob, Tensors, read_model, state_size
 from fabric_fl.blobs import BlobMissingError, BlobReader, BlobUnavailableError
 from fabric_fl.ledger import FLLedger
-from fl_chaincode.records import Model, Task
+from fl_chaincode.records import Lengths, Model, Task
 from hlf.osutil.polling import retry_on
 
 _GRACE_S = 10.0  # Validators publish a model after its commit, so an early reader may have to wait for it.
@@ -30,12 +30,14 @@ class CommittedModel:
         digest: SHA-256 of its blob, as on the ledger.
         weights: its tensors, float32, in the model's order.
         tensors: an alias of `weights`, as in the `model` that a trainer's methods receive.
+        lengths: what the task's guard had found up to this model, if it was read for a task that continues from it.
     """
 
     task: Task
     number: int
     digest: str
     weights: ModelBlob
+    lengths: Lengths | None = field(default=None, compare=False)
 
     @property
     def tensors(self) -> Tensors:

@@ -4,7 +4,8 @@ One pass reads the updates block by block, on all cores. It hashes them, checks 
 task's `bound`, adds them, hashes the sum, applies the server optimiser, and writes and hashes the outputs. It holds
 only a few blocks in memory. A robust rule that excludes whole updates needs an extra pass first. If an update proves
 invalid part-way, the earlier blocks of the sum are wrong, so the pass is repeated without it. By then every update has
-been checked, so one repetition is enough.
+been checked, so one repetition is enough. The guard measures the updates during the sum, which is repeated only if it
+leaves one out.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from fabric_fl.aggregation.codec import model_header, state_header
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.files import BlobFile
 from fabric_fl.aggregation.float_check import require_subnormals
+from fabric_fl.aggregation.guard import LengthMeter, judge
 from fabric_fl.aggregation.inner_products import Products
 from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput
 from fabric_fl.aggregation.pipeline import Step
@@ -32,7 +34,8 @@ from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.secret_shares import aggregate_shares
 from fabric_fl.aggregation.server_optimizers import ModelStep, State
 from fl_chaincode import hashes
-from fl_chaincode.specification import GROUP_INCOMPLETE
+from fl_chaincode.records import Lengths
+from fl_chaincode.specification import GROUP_INCOMPLETE, TOO_LONG
 
 
 @dataclass(frozen=True)
@@ -42,14 +45,16 @@ class _SumOutputs:
     aggregate: str
     model: BlobFile
     state: BlobFile
+    lengths: Lengths | None
 
 
 @dataclass(frozen=True)
-class _InvalidUpdates:
-    """The result of an aggregation that found invalid updates: their rejection codes, and the remaining updates."""
+class _RefusedUpdates:
+    """The result of an aggregation that found invalid or overlong updates: their codes, and the remaining updates."""
 
     refused: dict[str, str]
     others: list[UpdateInput]
+    lengths: Lengths | None = None
 
 
 def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
@@ -69,11 +74,14 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
     refused = _incomplete_group_members(inputs, updates)
     updates = _drop_refused_updates(updates, refused)
     if rule.selection is not None and not inputs.is_selected:
-        refused, updates = _apply_selection_rule(inputs, rule, rule.selection, updates)
+        refused, updates = _apply_selection_rule(inputs, rule, rule.selection, updates, refused)
+    lengths: Lengths | None = None
     while True:
         # A selection rule needs its minimum only before it selects, and may then leave a single update.
         _require_enough_updates(inputs, updates, 1 if rule.selection is not None else rule.least, refused)
-        outcome = _sum_and_write_model(inputs, rule, updates, directory)
+        is_measured = lengths is None and not inputs.is_selected
+        outcome = _sum_and_write_model(inputs, rule, updates, directory, is_measured=is_measured)
+        lengths = lengths or outcome.lengths
         if isinstance(outcome, _SumOutputs):
             break
         refused |= outcome.refused
@@ -89,6 +97,7 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
         refused,
         outcome.model.digest,
         outcome.state.digest,
+        None if inputs.is_advisory else lengths,
     )
     return AggregationResult(
         aggregate=outcome.aggregate,
@@ -98,17 +107,18 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
         state=outcome.state,
         result=result,
         num_examples=sum(update.num_examples for update in updates),
+        lengths=lengths,
     )
 
 
 def _apply_selection_rule(
-    inputs: RoundInputs, rule: Rule, selection: Selection, updates: Sequence[UpdateInput]
+    inputs: RoundInputs, rule: Rule, selection: Selection, updates: Sequence[UpdateInput], refused: Mapping[str, str]
 ) -> tuple[dict[str, str], list[UpdateInput]]:
     """Apply a robust rule that excludes whole updates, such as Krum.
 
-    Return the rejection code of each invalid or excluded update, by participant, and the remaining updates.
+    Return `refused` with the rejection code of each invalid or excluded update added, and the remaining updates.
     """
-    refused: dict[str, str] = {}
+    refused = dict(refused)
     while True:
         _require_enough_updates(inputs, updates, rule.least, refused)
         with UpdatePass(inputs, updates) as reading:
@@ -128,11 +138,12 @@ def _apply_selection_rule(
 
 
 def _sum_and_write_model(
-    inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], directory: Path
-) -> _SumOutputs | _InvalidUpdates:
+    inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], directory: Path, *, is_measured: bool
+) -> _SumOutputs | _RefusedUpdates:
     """Sum the updates, apply the server optimiser, and write the new model and optimiser state into `directory`.
 
-    If any update proves invalid, no file is kept, and the result says which updates were rejected.
+    If an update proves invalid or, with `is_measured`, the guard leaves one out, no file is kept, and the result says
+    which updates were rejected.
     """
     with UpdatePass(inputs, updates) as reading, ExitStack() as stack:
         step, layout = reading.step, reading.layout
@@ -146,7 +157,12 @@ def _sum_and_write_model(
         next_states: list[State] = [{}] * reading.threads
         model_step = ModelStep(inputs.server, layout)
 
+        guard = inputs.guard if is_measured else None
+        meter = None if guard is None else LengthMeter(reading, guard.statistics or ())
+
         def add_block(number: int) -> None:
+            if meter is not None:  # This comes first, because a trimmed mean sorts the values in place.
+                meter.add(number)
             reading.sum_block(rule, number)
 
         def hash_block_sum(number: int) -> None:
@@ -175,8 +191,14 @@ def _sum_and_write_model(
             Step(write_state),
         )
         if refused:
-            return _InvalidUpdates(refused, _drop_refused_updates(reading.updates, refused))
-        return _SumOutputs(digest.hexdigest(), model.finish(), state.finish())
+            return _RefusedUpdates(refused, _drop_refused_updates(reading.updates, refused))
+        lengths = None
+        if guard is not None and meter is not None:
+            examples = {update.participant: update.num_examples for update in updates}
+            lengths = judge(meter.lengths(), examples, guard, inputs.lengths, inputs.f, is_advisory=inputs.is_advisory)
+            if refused := {participant: TOO_LONG for participant in lengths.suspects if participant in examples}:
+                return _RefusedUpdates(refused, _drop_refused_updates(reading.updates, refused), lengths)
+        return _SumOutputs(digest.hexdigest(), model.finish(), state.finish(), lengths)
 
 
 def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory: Path) -> dict[str, BlobFile]:

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 
 from fabric_fl.errors import FabricFLError
-from fl_chaincode.specification import GROUP_INCOMPLETE, KRUM_EXCLUDED, MASK_SUM_INVALID, NORM_EXCEEDED
+from fl_chaincode.specification import GROUP_INCOMPLETE, KRUM_EXCLUDED, MASK_SUM_INVALID, NORM_EXCEEDED, TOO_LONG
 
 SIZE = "FL-BLOB-SIZE"
 HEADER = "FL-BLOB-HEADER"
@@ -28,7 +28,7 @@ BOUND = "FL-BLOB-BOUND"
 Its sender should check its trainer. If such values are intended, create a task with a larger `quantisation.bound`.
 """
 
-REFUSALS = (SIZE, HEADER, BOUND, NORM_EXCEEDED, KRUM_EXCLUDED, GROUP_INCOMPLETE, MASK_SUM_INVALID)
+REFUSALS = (SIZE, HEADER, BOUND, NORM_EXCEEDED, TOO_LONG, KRUM_EXCLUDED, GROUP_INCOMPLETE, MASK_SUM_INVALID)
 """Rejection codes for an attestation's `refused`. They are part of the result, so all validators must agree on them."""
 
 

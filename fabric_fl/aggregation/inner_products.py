@@ -3,6 +3,8 @@
 Matrix products are fast only in floating point, so each int32 value is split as q = high * 2^16 + low. A product of two
 parts is below 2^32, and the sum of 2^20 such products below 2^52. So float64 holds every partial sum exactly, in
 whatever order a linear algebra library adds. The partial sums are combined as arbitrary-precision integers.
+
+`sums_of_squares` needs no such split for small values, which are the usual ones.
 """
 
 from __future__ import annotations
@@ -10,11 +12,16 @@ from __future__ import annotations
 import numpy as np
 
 from fabric_fl.aggregation.quantisation import Float64, Int32
+from fabric_fl.aggregation.weighted_sum import FLOAT64_EXACT_LIMIT
 
 SLICE = 1 << 20
 """Maximum number of elements whose products are summed in float64."""
 
 _PENDING = 512  # slices, so that int64 holds their sums: 2^9 * 2^52 < 2^63
+
+_RUN = 1 << 11
+"""Elements whose squares are summed without a split. That is exact for values of up to 2^21, which are changes of
+0.125 in the usual quantisation."""
 
 
 class Products:
@@ -70,6 +77,25 @@ class Products:
             [squares[i] + squares[j] - 2 * int(self._exact[i, j]) for j in range(len(squares))]
             for i in range(len(squares))
         ]
+
+
+def sums_of_squares(q: Int32) -> list[int]:
+    """Return the exact sum of the squares in each row of `q`, `[updates, elements]`.
+
+    No square is negative, so a float64 sum below 2^53 was never rounded. Only a row with a larger sum is split.
+    """
+    sums, whole = [], q.shape[1] - q.shape[1] % _RUN
+    for row in q:
+        values = row.astype(np.float64)
+        runs, rest = values[:whole].reshape(-1, _RUN), values[whole:]
+        parts = [*(runs[:, None, :] @ runs[:, :, None]).ravel().tolist(), np.dot(rest, rest)]
+        if max(parts) < FLOAT64_EXACT_LIMIT:
+            sums.append(sum(map(int, parts)))
+        else:
+            products = Products(1, pairs=False)
+            products.add(row[None])
+            sums += products.squares()
+    return sums
 
 
 def _row_dot_products(left: Float64, right: Float64) -> Float64:

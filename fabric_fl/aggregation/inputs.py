@@ -17,7 +17,8 @@ from fl_chaincode import hashes
 from fl_chaincode.specification import BLAMELESS
 
 if TYPE_CHECKING:
-    from fl_chaincode.records import Round, Task
+    from fl_chaincode.records import Lengths, Round, Task
+    from fl_chaincode.specification import GuardSpec
 
 
 @dataclass(frozen=True)
@@ -60,6 +61,10 @@ class RoundInputs:
             file (`sending: sealed`).
         bits: The width of the values in this round's updates; see `Task.bits_for`.
         is_selected: Whether the rule has already selected these updates, so that it only averages them.
+        guard: The guard against overlong updates; None if the updates are not measured.
+        lengths: What the guard has found up to the previous model; None before the first.
+        is_advisory: Whether the guard only measures, as in a task without one. It then leaves out no update, and has no
+            part in the result's digest.
     """
 
     task: str
@@ -79,6 +84,9 @@ class RoundInputs:
     is_salted: bool = False
     bits: int = 32
     is_selected: bool = False
+    guard: GuardSpec | None = None
+    lengths: Lengths | None = None
+    is_advisory: bool = False
 
     def header(self, update: UpdateInput) -> UpdateHeader:
         """Return the metadata, such as task, round and author, that the header of an update's file must have."""
@@ -174,6 +182,7 @@ class AggregationResult:
         refused: The rejection code of each excluded update, by participant.
         result: The digest of the whole outcome, on which a quorum of validators must agree.
         num_examples: Total number of examples of the included updates.
+        lengths: What the guard has found up to this round; None if the updates were not measured.
     """
 
     aggregate: str
@@ -183,6 +192,7 @@ class AggregationResult:
     state: BlobFile
     result: str
     num_examples: int
+    lengths: Lengths | None = None
 
     @property
     def invalid(self) -> dict[str, str]:

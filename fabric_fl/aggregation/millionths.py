@@ -14,7 +14,7 @@ NUM_EXAMPLES = "num_examples"
 """Key for the number of examples that a validator evaluated. It is stored with the metrics, also in millionths."""
 
 UNRELATED = "unrelated."
-"""Prefix of the keys that report updates as unrelated to their senders' earlier ones; see `unrelated_key`."""
+"""Prefix of the keys that are no metrics, but findings about an update; see `unrelated_key` and `overlong_key`."""
 
 ERROR_METRICS = ("loss", "mae", "rmse")
 """Metrics that measure a model's error. All other metrics are proportions between 0 and 1."""
@@ -28,6 +28,14 @@ def unrelated_key(trainers: Sequence[str], msp_id: str) -> str:
     Every released contract accepts further metrics. An MSP ID can be too long for a name, so its place is used.
     """
     return f"{UNRELATED}{trainers.index(msp_id)}"
+
+
+def overlong_key(trainers: Sequence[str], msp_id: str) -> str:
+    """Return the key among a validator's metrics for the length of an overlong update, in per cent of the usual one.
+
+    It begins with `UNRELATED`, because jobs of 0.4.0 would show any other key as a metric.
+    """
+    return f"{UNRELATED}overlong.{trainers.index(msp_id)}"
 
 
 def millionths(value: float) -> int:

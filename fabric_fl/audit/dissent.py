@@ -88,6 +88,8 @@ def _differing_fields(round_: Round, attestation: Attestation, given: Aggregatio
         yield "model"
     if attestation.state != given.state.digest:
         yield "state"
+    if attestation.lengths != given.lengths:
+        yield "lengths"
     result = hashes.result_digest(
         attestation.task,
         attestation.round,
@@ -97,6 +99,7 @@ def _differing_fields(round_: Round, attestation: Attestation, given: Aggregatio
         attestation.refused,
         attestation.model,
         attestation.state,
+        attestation.lengths,
     )
     if attestation.result != result:
         yield "result"

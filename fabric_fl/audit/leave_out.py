@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fabric_fl.aggregation import AggregationError, AggregationResult, BlobFile, RoundInputs, aggregate
@@ -21,6 +21,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
 from fl_chaincode.records import COMMITTED, Task
+from fl_chaincode.specification import TOO_LONG
 
 
 @dataclass(frozen=True)
@@ -86,9 +87,10 @@ def rebuild_without(
         record = models.record(round_.j)
         folder = directory / f"{round_.number:08d}"
         folder.mkdir(parents=True, exist_ok=True)
-        arrived = {*record.included, *record.refused} - left_out
+        # With fewer updates to compare, the guard could let in one that it left out, so its decisions stand.
+        arrived = {*record.included, *(who for who, code in record.refused.items() if code != TOO_LONG)} - left_out
         inputs = round_inputs(means, round_, ledger.updates(task_id, round_.number), arrived, files)
-        result, kept = _aggregate_remaining_updates(inputs, folder)
+        result, kept = _aggregate_remaining_updates(replace(inputs, guard=None), folder)
         if result is not None:
             files = result.model, result.state
         included = () if result is None else result.included

@@ -166,6 +166,8 @@ def round_inputs(
         pieces=pieces,
         is_salted=round_.sending is not None,
         bits=task.bits_for(round_.j),
+        guard=task.guard,
+        lengths=None if task.guard is None else task_inputs.models.record(round_.j - 1).lengths,
     )
 
 

@@ -265,7 +265,7 @@ def list_(profile: Path, out: Output) -> None:
 def show(task: str, every: bool, profile: Path, out: Output) -> None:
     """Show the state and settings of TASK, or of its initial counts if it has not been created yet."""
     from fabric_fl.learning.registry import kind_of
-    from fabric_fl.ledger.waiting import Stopped, declined, waits_or_stop
+    from fabric_fl.ledger.waiting import Stopped, declined, older_jobs_notice, waits_or_stop
     from fabric_fl.ledger.weights import Weights
     from fabric_fl.reporting.best_model import best_model
     from fabric_fl.reporting.budgets import privacy_sentences
@@ -283,6 +283,8 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         pending = waits_or_stop(session.ledger, status)
         stop = next((wait for wait in pending if isinstance(wait, Stopped)), None)
         stuck = () if every or out.is_json else tuple(_stuck_round_advice(session.ledger, status, stop))
+        if session.msp_id == status.task.sponsor and (older := older_jobs_notice(status)):
+            stuck = (*stuck, older)
         revoked = [data.sentence for data in revoked_data(session.ledger, task)]
         left = declined(session.ledger, status)
     spec, head = status.task.to_json(), status.head.to_json()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from weakref import WeakValueDictionary
 
 from fabric_fl.ledger import FLLedger
@@ -37,6 +37,12 @@ class ProblemWatch:
             self._reported.update(problem.key for problem in new)
             self._is_examined = True  # Only now, because reading the names can fail.
             return notices
+
+    def note_overlong(self, number: int, percents: Mapping[str, int]) -> None:
+        """Take the overlong updates that a validator has measured in a round, to report them after its commit."""
+        with self._lock:
+            self._evidence.overlong_here[number] = percents
+            self._is_examined = False
 
     def _written(self, problems: list[TaskProblem], ledger: FLLedger, me: str) -> Iterator[str]:
         names = distinct({member.msp_id: member.name for member in ledger.participants()})

@@ -137,6 +137,11 @@ class ModelKind:
 
     answers = is_analysis  # Released programs use this name.
 
+    @property
+    def is_trained(self) -> bool:
+        """Whether updates are steps of training, of which one can be left out, rather than totals that must add up."""
+        return "aggregation" not in self.task
+
     def fixed(self, trainers: int) -> dict[str, Any]:
         """Return the fields of a task with this many trainers that the kind dictates, and the creator cannot choose."""
         return {**({"k": trainers, "min_updates": trainers} if self.everybody else {}), **self.task}

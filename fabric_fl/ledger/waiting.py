@@ -212,6 +212,21 @@ def missing(status: TaskStatus) -> tuple[str, ...]:
     return tuple(trainer for trainer in status.round.selected if trainer not in status.submitted)
 
 
+def older_jobs_notice(status: TaskStatus) -> str:
+    """Return a notice to a task's creator if its guard may be why trainers have not begun; otherwise "".
+
+    The ledger does not show which release an organisation's job runs. A creator that trains begins first.
+    """
+    absent = () if status.task.guard is None or status.finished or status.head.j else missing(status)
+    if not absent or status.task.sponsor in absent:
+        return ""
+    return (
+        f"{status.task.id} has a guard, so a job of fabric-fl 0.4.0 or earlier cannot take part. If "
+        + all_of(absent)
+        + " cannot upgrade, create the task with `guard=False`."
+    )
+
+
 def declined(ledger: RecordCalls, status: TaskStatus) -> tuple[str, ...]:
     """Return the trainers that a task is still waiting for, but that have declined to take part."""
     absent = missing(status)

@@ -56,6 +56,8 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         work.append(
             f"Each update is weighted by its number of records, up to {count_of(heaviest, 'time')} the median number."
         )
+    if task.get("guard"):
+        work.append("A guard leaves out an update that is far longer than usual.")
     analysis = None
     known = kind_of(task["model"]["kind"])
     if task.get("data") and known.hooks.analysis and known.results:

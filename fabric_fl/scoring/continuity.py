@@ -90,8 +90,8 @@ class Continuity:
         if self._change is None or len(known) < _MIN_MEMBERS or len(change) < _MIN_WEIGHTS:
             return ()
         now, before = (np.stack([vectors[member] for member in known]) for vectors in (updates, self._latest))
-        found = compress(known, _are_unrelated(now, before, self._change))
-        return tuple(member for member in found if self._overlong <= {member})
+        unrelated = compress(known, _are_unrelated(now, before, self._change))
+        return tuple(member for member in unrelated if self._overlong <= {member})
 
     def _start_from(self, base: str) -> None:
         """Remember the last tested round if it led to `base`. If it was aborted, the rounds before it still count."""

@@ -111,6 +111,8 @@ class Creator:
         """
         model = draft.spec["model"]
         same = draft.spec | {"model": model | {"initial": existing.model.initial}}
+        if "guard" in same and existing.guard is not None:  # It has the length of the initial weights.
+            same["guard"] = existing.guard.to_json()
         is_own = existing.sponsor == self._msp_id
         return is_own and model["initial"] != existing.model.initial and is_same_task(same, existing)
 

@@ -13,8 +13,9 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.group_plans import fewest_updates, next_groups
+from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
 from fabric_fl.tasks.taskfile import TaskDraft
-from fl_chaincode.records import Head, Task
+from fl_chaincode.records import Head, Lengths, Task
 from fl_chaincode.specification import narrow_bits
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE, assign_stable_groups
 
@@ -29,6 +30,7 @@ def next_task(
     including: Collection[str] = (),
     plain: bool = False,
     sitting_out: Collection[str] = (),
+    lengths: Lengths | None = None,
 ) -> TaskDraft:
     """Draft a task that continues training for an earlier task's remaining rounds, or that repeats its analysis.
 
@@ -41,6 +43,7 @@ def next_task(
         including: Organisations that train from now on.
         plain: Whether to turn off masking (secure aggregation). Updates of 16 bits per weight then get 8.
         sitting_out: Organisations that no longer train, but still validate.
+        lengths: What the earlier task's guard had found at that model.
 
     Raises:
         FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be continued
@@ -86,6 +89,7 @@ def next_task(
                 remedy="Name another trainer (--with ORG), or let updates be plain from now on (--plain).",
             )
         spec |= _masking_fields(task, trainers)
+    spec = with_guard(spec, newest, inherited_choice(task, spec), inherited_lengths(task, lengths, spec))
     return TaskDraft(spec, newest)
 
 

@@ -16,6 +16,7 @@ from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.reporting.series_names import following_name, newest_of
 from fabric_fl.tasks.cancel import end_task
 from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.guard_choice import with_current_lengths
 from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.resolve import with_original_version
 from fabric_fl.tasks.site_column_check import require_no_site_column
@@ -78,7 +79,8 @@ def replace_task(
     running = status.head.status == RUNNING
     if running and not status.cancelled and wanted == old:
         return Replacement(old, None)
-    following = replace(draft, spec={**draft.spec, "id": following_name(old.id, draft.spec["id"])})
+    name = following_name(old.id, draft.spec["id"])
+    following = replace(draft, spec=with_current_lengths(draft.spec, draft.initial) | {"id": name})
     if REVEALED_UPDATE not in waived(accept):
         require_no_exposed_update(ledger, following.spec)
     if running and not status.cancelled:

@@ -169,8 +169,13 @@ FIELDS: Mapping[str, TaskField] = {
     "aggregation": TaskField(
         "the rule against bad updates",
         DEFAULT_RULE,
-        otherwise=f"{in_yaml(DEFAULT_RULE)} for the built-in networks; {in_yaml(NO_RULE)}, which bounds no update, for "
-        "your own Keras or PyTorch model, every other kind, and tasks with `policy` or `privacy`",
+        otherwise=f"{in_yaml(DEFAULT_RULE)} for the built-in networks; {in_yaml(NO_RULE)} for your own Keras or "
+        "PyTorch model, every other kind, and tasks with `policy` or `privacy`",
+    ),
+    "guard": TaskField(
+        "`true` leaves out an update that is far longer than usual, as after a wrong learning rate; `false` only "
+        "reports it",
+        otherwise="`true`, unless the task has `masking` or `privacy`, names an `aggregation`, or starts from zeros",
     ),
     "quantisation": TaskField(
         "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": USUAL_F, "bound": USUAL_BOUND}

@@ -37,15 +37,26 @@ from fabric_fl.learning.registry import (
     require_kind,
     require_loss,
 )
+from fabric_fl.models import CommittedModel
 from fabric_fl.plugins import KindOptionError
 from fabric_fl.tasks.dp_calibration import read_privacy
+from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_current_lengths, with_guard
 from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.taskfields import FIELDS, LEDGER_NAMES, NO_RULE, RECOMMENDED_SCORING, with_defaults
 from fabric_fl.tasks.taskgroup import CURVES
 from fabric_fl.tasks.training_checks import require_measured, require_own_layers, require_training
 from fabric_fl.tasks.warm_start import Fetch, earlier_model, exists, names_earlier_model
+from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.records import Task
-from fl_chaincode.specification import AggregationSpec, Decimal, Fraction, ServerSpec, TrainingSpec, fields_of
+from fl_chaincode.specification import (
+    AggregationSpec,
+    Decimal,
+    Fraction,
+    GuardSpec,
+    ServerSpec,
+    TrainingSpec,
+    fields_of,
+)
 from hlf.osutil.strictyaml import Field, load, loads
 
 _REQUIRED = tuple(name for name, field in FIELDS.items() if field.required)
@@ -85,6 +96,7 @@ class TaskDraft:
         defaults: Names of the fields of `spec` that the file omits.
         uninherited: For a task that continues another, a function that builds the draft without that task's settings.
             Earlier releases inherited none, so this draft lets an unchanged file match a task that they created.
+        guard: Whether the task is to have the guard against overlong updates; None if the default decides.
     """
 
     spec: dict[str, Any]
@@ -93,6 +105,7 @@ class TaskDraft:
     request: ModelRequest | None = field(default=None, repr=False, compare=False)
     defaults: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
     uninherited: Callable[[], TaskDraft] | None = field(default=None, repr=False, compare=False)
+    guard: bool | None = field(default=False, repr=False, compare=False)
 
     def with_terms(self, terms: DataSpec) -> TaskDraft:
         """Return a copy of this task draft that uses the table schema and column histograms in `terms`.
@@ -108,7 +121,8 @@ class TaskDraft:
         request = replace(self.request, terms=terms)
         described = part_of(request.kind, "describe")(request)
         model, initial = described.encoded()
-        return replace(self, spec={**spec, **described.task, "model": model}, initial=initial, request=request)
+        spec = with_current_lengths({**spec, **described.task, "model": model}, initial)
+        return replace(self, spec=spec, initial=initial, request=request)
 
     def plain(self) -> TaskDraft:
         """Return a copy of the draft with masking (secure aggregation) turned off.
@@ -122,7 +136,10 @@ class TaskDraft:
                 f"a task of the kind {kind} is always masked: its updates reveal more than those of other models",
                 remedy="Leave out --plain.",
             )
-        return replace(self, spec={name: value for name, value in self.spec.items() if name != "masking"})
+        if "masking" not in self.spec:
+            return self
+        unmasked = {name: value for name, value in self.spec.items() if name != "masking"}
+        return replace(self, spec=with_guard(unmasked, self.initial, self.guard))
 
 
 def read_task_file(path: Path, fetch: Fetch | None = None) -> TaskDraft:
@@ -208,7 +225,7 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
     given = {
         name: field.plain()
         for name, field in fields.items()
-        if name not in ("model", "policy", "link", "numbers", "plan", "worth", "config")
+        if name not in ("model", "policy", "link", "numbers", "plan", "worth", "config", "guard")
     }
     if "config" in fields:
         given["config"] = _read_config(fields["config"])
@@ -266,15 +283,15 @@ def _build_draft(
         terms = DataSpec(policy.schema, policy=policy)
         if not {"stop", "budget"} & set(fields):
             given.setdefault("scoring", {"rule": "none"})  # a loss does not say how good a rule is
-    earlier, taken, uninherited = None, set[str](), None
+    continued, earlier, taken, uninherited = None, None, set[str](), None
     if names_earlier_model(fields.get("model")):
         if terms is not None:
             raise fields.get("data", fields["model"]).error("leave out `data` and `policy`: the earlier task has them")
-        described, terms, task = earlier_model(fields["model"], fetch)
+        described, terms, committed = earlier_model(fields["model"], fetch)
         if inherits:
             from fabric_fl.tasks.inheritance import inherit_fields
 
-            earlier = task
+            continued, earlier = committed, committed.task
             uninherited = partial(_build_draft, as_written, root, path, None, scoring, fetch, inherits=False)
             completed = inherit_fields(earlier, given, turned_off)
             given, taken = completed, completed.keys() - given.keys()
@@ -292,8 +309,26 @@ def _build_draft(
     spec = _complete_settings(fields, given, scoring, model, follows, terms, trainers, is_built=request is not None)
     notes += _add_privacy(spec, fields, described, terms, earlier)
     notes += _check_training(spec, fields, root, initial)
-    defaults = frozenset(spec.keys() - fields.keys() - taken - {"model"})
-    return TaskDraft(spec, initial, notes, request, defaults, uninherited)
+    choice, usual_lengths = _read_guard(fields, spec, continued)
+    spec = with_guard(spec, initial, choice, usual_lengths)
+    defaults = frozenset({*spec, "guard"} - fields.keys() - taken - {"model"})
+    return TaskDraft(spec, initial, notes, request, defaults, uninherited, choice)
+
+
+def _read_guard(
+    fields: Mapping[str, Field], spec: Mapping[str, Any], continued: CommittedModel | None
+) -> tuple[bool | None, list[int] | None]:
+    """Return whether the task is to have the guard (None: as by default), and the usual lengths that it inherits."""
+    given = fields.get("guard")
+    usual = None if continued is None else inherited_lengths(continued.task, continued.lengths, spec)
+    if given is None:
+        choice = None if continued is None else inherited_choice(continued.task, spec)
+        return False if choice is None and "aggregation" in fields else choice, usual
+    if given.is_mapping:  # as on the ledger; all but the usual lengths follow from the model
+        known = given.mapping((), tuple(GuardSpec.__annotations__))
+        lengths = known["usual"].sequence() if "usual" in known else ()
+        return True, [length.integer(0, MAX_INTEGER) for length in lengths] or usual
+    return not given.is_text("none") and given.boolean(), usual
 
 
 def _review_model(

@@ -15,7 +15,6 @@ from hlf.osutil.strictyaml import Field
 if TYPE_CHECKING:
     from fabric_fl.blobs import BlobReader
     from fabric_fl.ledger import FLLedger
-    from fl_chaincode.records import Task
 
 Fetch = Callable[[str, int | None], CommittedModel]
 """Returns a task's committed model by its number, or the newest for None."""
@@ -30,7 +29,8 @@ def fetch_model(ledger: FLLedger, reader: BlobReader, task: str, number: int | N
     record = ledger.task(task)
     chosen = ledger.latest_model(task).j if number is None else number
     models = CommittedModels(ledger, reader, record)
-    return CommittedModel(record, chosen, models.record(chosen).digest, models.read(chosen))
+    committed = models.record(chosen)
+    return CommittedModel(record, chosen, committed.digest, models.read(chosen), committed.lengths)
 
 
 def exists(task: str, fetch: Fetch | None) -> bool:
@@ -46,11 +46,11 @@ def names_earlier_model(model: Field | None) -> bool:
     return model is not None and model.is_mapping and "from" in dict(model.named(r".+", "the name of a field"))
 
 
-def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, DataSpec | None, Task]:
+def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, DataSpec | None, CommittedModel]:
     """Fetch the earlier task's model from which a new task starts, as named by `model: {from: TASK}` in a task file.
 
-    Return the model's architecture and weights, the earlier task's `DataSpec` (its table schema) or None, and that
-    task.
+    Return the model's architecture and weights, the earlier task's `DataSpec` (its table schema) or None, and the
+    committed model.
 
     Raises:
         TaskFileError: The field names no model that can be trained further.
@@ -69,4 +69,4 @@ def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, 
     if not kind_of(spec.kind).continues:
         raise fields["from"].error(f"{task.id} has a model of the kind {spec.kind}, which cannot be trained further")
     described = ModelDescription(spec.kind, spec.architecture, spec.loss, committed.weights)
-    return described, None if task.data is None else DataSpec.from_text(task.data), task
+    return described, None if task.data is None else DataSpec.from_text(task.data), committed

@@ -24,6 +24,7 @@ from fabric_fl.ledger.coin_selection import entries_covering
 from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import privacy_sentences
 from fabric_fl.tasks.create import checked_draft
+from fabric_fl.tasks.guard_choice import is_guard_default, with_guard
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, RECOMMENDED_SCORING, default_min_updates
@@ -33,7 +34,16 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Value, is_required
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
-from fl_chaincode.specification import ROBUST, RULES, AggregationSpec, Decimal, TrainingSpec, fields_of, narrow_bits
+from fl_chaincode.specification import (
+    GUARD_RULE,
+    ROBUST,
+    RULES,
+    AggregationSpec,
+    Decimal,
+    TrainingSpec,
+    fields_of,
+    narrow_bits,
+)
 from hlf.osutil.strictyaml import loads
 
 TABLE, IMAGES = "table", "images"
@@ -44,6 +54,7 @@ _OPTIONS = dict.fromkeys(fields_of(AggregationSpec, int), "1") | dict.fromkeys(
     fields_of(AggregationSpec, Decimal), "10"
 )
 """The form's default values for the options of robust aggregation rules."""
+_GUARD_CHOICES = {"on": True, "off": False}
 _NEEDED = tuple(field.name for field in fields(Task) if is_required(field))
 _LARGEST_BLOB = 64 << 20  # The largest model, in bytes, that the form generates while the user types.
 
@@ -123,6 +134,7 @@ def draft_from_form(
         spec["min_updates"] = default_min_updates(spec)
     if "bits" in like:  # The compressed width of an update depends on whether it is masked.
         spec["bits"] = narrow_bits(is_masked="masking" in spec)
+    guard = _GUARD_CHOICES.get(values.get("guard", ""))
     if like:
         kind = like["model"]["kind"]
         if not kind_of(kind).continues and len(trainers) != len(like["trainers"]):
@@ -131,10 +143,7 @@ def draft_from_form(
                 code="FL-MODEL-KIND",
                 remedy="Write a task file, which takes five lines, and run `fabric-fl task create FILE`.",
             )
-        if blob is None:
-            return TaskDraft(spec, b"")
-        initial = blob(Task.from_json(like))
-        return TaskDraft(spec | {"server": with_statistics(spec, initial)[0]}, initial)
+        return _copy(spec, like, guard, blob)
     columns = values.get("columns", "").strip()
     if columns and values.get("template", TABLE) == TABLE:
         schema = schema_of(loads(columns, "the columns", SchemaError))
@@ -143,7 +152,20 @@ def draft_from_form(
     else:
         described = _model_from_form(values)
     spec["model"], initial = described.encoded()
-    return TaskDraft(spec, initial)
+    return TaskDraft(with_guard(spec, initial, guard), initial)
+
+
+def _copy(
+    spec: dict[str, Any], like: Mapping[str, Any], guard: bool | None, blob: Callable[[Task], bytes] | None
+) -> TaskDraft:
+    """Return the draft of a task that starts from the first model of the task `like`."""
+    if blob is None:  # A dry run needs no true lengths.
+        has_guard = is_guard_default(spec) if guard is None else guard
+        spec.pop("guard", None)
+        return TaskDraft(spec | ({"guard": {"v": GUARD_RULE, "first": [1, 1]}} if has_guard else {}), b"")
+    initial = blob(Task.from_json(like))
+    spec |= {"server": with_statistics(spec, initial)[0]}
+    return TaskDraft(with_guard(spec, initial, guard, like.get("guard", {}).get("usual")), initial)
 
 
 def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
@@ -157,6 +179,7 @@ def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
         **_OPTIONS,
         **{name: str(item) for name, item in record["aggregation"].items()},
         "id": "",
+        "guard": "" if task is None or task.get("guard") or task.get("masking") else "off",
         "server_learning_rate": record["server"]["learning_rate"],
         "scoring": record["scoring"]["rule"],
         "groups": "1" if record.get("masking") else "",

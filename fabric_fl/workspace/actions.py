@@ -297,14 +297,22 @@ def continue_task(
     status = ledger.status(task)
     if best:
         start = ledger.model(task, number_to_use(ledger, task))
-        status = replace(status, head=replace(status.head, j=start.j, model=start.digest))
+        status = replace(status, model=start, head=replace(status.head, j=start.j, model=start.digest))
     newest = CommittedModels(ledger, connection.reader, status.task).weights(status.head.j).path.read_bytes()
     is_checked = REVEALED_UPDATE not in waived(accept)
     partners: tuple[str, ...] = ()
     if is_checked and status.task.masking is not None and not plain:
         partners = MaskedTasks.begun(ledger).partners_to_sit_out(status.task, name, without, including)
     draft = next_task(
-        status.task, status.head, newest, name, without=without, including=including, plain=plain, sitting_out=partners
+        status.task,
+        status.head,
+        newest,
+        name,
+        without=without,
+        including=including,
+        plain=plain,
+        sitting_out=partners,
+        lengths=status.model.lengths,
     )
     notes = list(require_no_exposed_update(ledger, draft.spec)) if is_checked else []
     notes += [sitting_out_notice(name, partners)] if partners else []

@@ -11,8 +11,8 @@ import json
 import struct
 from collections.abc import Mapping, Sequence
 from fractions import Fraction
-from math import prod
-from statistics import median_low
+from math import isqrt, prod
+from statistics import median_high, median_low
 from typing import Any
 
 import exact_steps
@@ -136,6 +136,39 @@ def select(rule: Mapping[str, Any], updates: Mapping[str, Sequence[int]], f: int
     return {who: "FL-RULE-DISTANCE" for who in ids if who not in kept}
 
 
+def lengths_of(q: Sequence[int], running: Sequence[int] = ()) -> list[int]:
+    """An update's two lengths. `running` lists the elements that are running statistics."""
+    return [isqrt(sum(x * x for at, x in enumerate(q) if at not in left_out)) for left_out in ((), set(running))]
+
+
+def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
+    """The `lengths` of a round, from the task's `guard` and `f`, those `before`, and each update's `length` and `n`."""
+    updates, task, before = facts["updates"], facts["guard"], facts["before"]
+    usual = list(before["usual"] if before else task.get("usual", [0, 0]))
+    suspects, percents, out = before["suspects"] if before else [], {}, set()
+    for test in (0, 1):
+        length = {who: update["length"][test] for who, update in updates.items() if update["length"][test]}
+        if not length:
+            continue
+        middle = usual[test] if len(length) == 1 else (min if len(length) == 2 else median_high)(length.values())
+        usual[test] = max(usual[test], middle)
+        floor = Fraction(task["first"][test], 2 if task["first"][test] <= 20 * usual[test] else 1)
+        for who, own in length.items():
+            reference = middle if who in suspects else usual[test]
+            room = max(1, Fraction(updates[who]["n"], median_low(updates[other]["n"] for other in length)))
+            times = Fraction(own, reference) / room if reference else 0
+            if times > 3:
+                percents.setdefault(who, []).append(100 * own // reference)
+                is_plain = own > floor or (times > 6 and own > 10 * 2 ** facts["f"])
+                if who in suspects or (len(length) >= 3 and is_plain):
+                    out.add(who)
+    return {
+        "usual": usual,
+        "suspects": sorted((set() if out == set(updates) else out) | (set(suspects) - set(updates))),
+        "overlong": {who: max(percents[who]) for who in sorted(percents)},
+    }
+
+
 def combine(
     rule: Mapping[str, Any], updates: Mapping[str, Sequence[int]], num_examples: Mapping[str, int]
 ) -> tuple[list[int], int]:
@@ -198,4 +231,4 @@ def aggregate_digest(total: Sequence[int]) -> str:
 
 def result(facts: Mapping[str, Any]) -> str:
     names = ("task", "round", "attempt", "base", "included", "refused", "model", "state")
-    return H("fl/result/v1", canonical({name: facts[name] for name in names}))
+    return H("fl/result/v1", canonical({name: facts[name] for name in (*names, "lengths") if name in facts}))

@@ -17,7 +17,7 @@ from statistics import median_low
 from typing import Any
 
 import numpy as np
-from independent_round import H
+from independent_round import H, guard
 
 Data = tuple[np.ndarray, np.ndarray]
 LAST_LAYER = np.arange(13) >= 9
@@ -42,10 +42,12 @@ class Federation:
     Attributes:
         w: The common model.
         has_clipped: Whether a bound has changed any update.
+        has_left_out: Whether the guard has left out any update.
     """
 
     def __init__(self, task: Mapping[str, Any], initial: np.ndarray, data: Mapping[str, Data]) -> None:
         self.w, self.has_clipped = initial.astype(float), False
+        self.has_left_out, self._lengths = False, None
         self._task, self._training, self._data = task, task["training"], data
         self._is_own = LAST_LAYER & ("own" in task)
         self._own = dict.fromkeys(data, self.w)
@@ -76,6 +78,9 @@ class Federation:
                 for member in group:
                     self._require_rounding(sent[member], rounded[member], sizes[member] / total)
                     sent[member] = rounded[member]
+        if "guard" in self._task:
+            summands = self._guarded(summands, sent, sizes)
+            totals = [sizes[member] for (member,) in summands]
         means = [np.average([sent[m] for m in group], 0, [sizes[m] for m in group]) for group in summands]
         lower_median = sorted(totals)[(len(totals) - 1) // 2]
         weights = np.minimum(totals, self._task["aggregation"].get("heaviest", math.inf) * lower_median)
@@ -88,6 +93,16 @@ class Federation:
                     self._correct(member, weight * sizes[member] / total, (sent[member] - mean) / length)
         self._step(mean)
         return {member for index in kept for member in summands[index]}
+
+    def _guarded(
+        self, summands: Sequence[Sequence[str]], sent: Mapping[str, np.ndarray], sizes: Mapping[str, int]
+    ) -> list[Sequence[str]]:
+        f = self._task["quantisation"]["f"]
+        updates = {who: {"length": [int(np.linalg.norm(sent[who]) * 2**f)] * 2, "n": sizes[who]} for (who,) in summands}
+        self._lengths = guard({"guard": self._task["guard"], "f": f, "before": self._lengths, "updates": updates})
+        kept = [group for group in summands if group[0] not in self._lengths["suspects"]]
+        self.has_left_out |= len(kept) < len(summands)
+        return kept
 
     def _rate(self, j: int) -> float:
         decay = float(self._training.get("decay", 1)) ** ((j - 1) // self._training.get("decay_every", 1))

@@ -70,7 +70,7 @@ def test_the_pages_state_the_defaults_of_the_code():
     assert [(name, said) for name, said in stated_defaults() if said not in text_of(f"docs/{name}.md")] == []
 
 
-def test_only_a_built_in_network_bounds_an_update_as_the_readme_says():
+def test_only_a_built_in_network_has_a_fixed_bound_as_the_manual_says():
     def rule_of(model):
         return draft_of(model, {"id": "t", "trainers": ["AMSP", "BMSP", "CMSP"]}).spec["aggregation"]
 
@@ -78,8 +78,8 @@ def test_only_a_built_in_network_bounds_an_update_as_the_readme_says():
 
     assert rule_of(describe_mlp([4, 1]))["rule"] == "norm-bound"
     assert own["rule"] == "none"
-    assert f"the default `{{rule: none, heaviest: {own['heaviest']}}}` bounds no update" in text_of("docs/tasks.md")
-    assert "Only the built-in networks bound an update." in text_of("README.md")
+    assert f"the default `{{rule: none, heaviest: {own['heaviest']}}}` has no fixed bound" in text_of("docs/tasks.md")
+    assert "with your own model, with noise or in an analysis, a liar can set every number" in text_of("README.md")
 
 
 def test_the_longest_outage_is_the_measured_one():

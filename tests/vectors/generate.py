@@ -33,6 +33,7 @@ from fabric_fl.aggregation import (
     robust_rule,
     write,
 )
+from fabric_fl.aggregation.guard import Length, judge
 from fabric_fl.aggregation.masking import self_test
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
@@ -41,6 +42,7 @@ from fabric_fl.aggregation.masking.sums import Group, NarrowGroup
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
 from fabric_fl.aggregation.narrowing import packed_update, quantised_values
 from fl_chaincode import hashes
+from fl_chaincode.specification import TOO_LONG, GuardSpec
 from fl_chaincode.training import mask_groups, selection
 
 HERE = Path(__file__).parent
@@ -75,6 +77,7 @@ def main() -> None:
         "narrow": narrow,
         "hashes": ledger_hashes,
         "rounds": rounds,
+        "guard": guard,
     }
     for name, make in files.items():
         (HERE / f"{name}.json").write_text(json.dumps(make(), indent=1, ensure_ascii=True) + "\n")
@@ -321,6 +324,35 @@ def _case(seed: int, server: dict[str, str], rule: Mapping[str, str | int], coun
             "initial": {"tensors": _entries(initial.tensors), "blob": encode(initial).hex()},
             "rounds": rounds,
         }
+
+
+def guard() -> list[dict[str, Any]]:
+    """Rounds of one task, in which Org3MSP is left out, stays out below the floor, is absent, and returns."""
+    spec, before, cases = GuardSpec(1, first=(3000, 2000)), None, []
+    sent = [
+        [(100, 90, 10), (120, 100, 12), (400, 390, 10), (900, 800, 40)],
+        [(60, 50, 10), (70, 60, 12), (2000, 1900, 10)],
+        [(10, 9, 10), (0, 0, 12), (200, 190, 10), (12, 11, 40)],
+        [(10, 9, 10), (1300, 20, 12)],
+        [(10, 9, 10), (1600, 1500, 12), (30, 25, 10), (11, 10, 40)],
+    ]
+    for number, rows in enumerate(sent, 1):
+        updates = {f"Org{at}MSP": {"length": list(row[:2]), "n": row[2]} for at, row in enumerate(rows, 1)}
+        measured = {who: Length(*update["length"]) for who, update in updates.items()}
+        lengths = judge(measured, {who: update["n"] for who, update in updates.items()}, spec, before, F)
+        refused = {who: TOO_LONG for who in lengths.suspects if who in updates}
+        facts = {"task": TASK, "round": number, "attempt": 1, "base": "ab" * 32}
+        facts |= {
+            "included": sorted(updates.keys() - refused),
+            "refused": refused,
+            "model": "cd" * 32,
+            "state": "ef" * 32,
+        }
+        given = {"f": F, "guard": spec.to_json(), "before": before and before.to_json(), "updates": updates}
+        result = hashes.result_digest(*facts.values(), lengths)
+        cases.append({**given, **facts, "lengths": lengths.to_json(), "result": result})
+        before = lengths
+    return cases
 
 
 def _sum(rule: Mapping[str, str | int], updates: list[dict[str, Any]]) -> dict[str, Any]:

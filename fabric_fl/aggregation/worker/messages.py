@@ -11,6 +11,9 @@ from fabric_fl.aggregation.errors import AggregationError, BlobError, WorkerErro
 from fabric_fl.aggregation.files import BlobFile, Fingerprint
 from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput
 from fabric_fl.errors import FabricFLError
+from fl_chaincode.codec import to_jsonable
+from fl_chaincode.records import Lengths
+from fl_chaincode.specification import GuardSpec
 
 Json = dict[str, Any]
 
@@ -25,6 +28,8 @@ def inputs_to_json(inputs: RoundInputs) -> Json:
         "updates": [_paths_to_strings(_shallow_asdict(update)) for update in inputs.updates],
         "groups": [dict(group) for group in inputs.groups],
         "pieces": {participant: dict(pieces) for participant, pieces in inputs.pieces.items()},
+        "guard": to_jsonable(inputs.guard),
+        "lengths": to_jsonable(inputs.lengths),
     }
 
 
@@ -42,7 +47,9 @@ def inputs_from_json(value: Json) -> RoundInputs:
         for update in value["updates"]
     )
     state = None if value["state"] is None else file_from_json(value["state"])
-    parts = {"model": file_from_json(value["model"]), "state": state, "updates": updates}
+    parts: Json = {"model": file_from_json(value["model"]), "state": state, "updates": updates}
+    guard = None if value["guard"] is None else GuardSpec.from_json(value["guard"])
+    parts |= {"guard": guard, "lengths": _lengths_from_json(value)}
     return RoundInputs(**{**value, **parts, "groups": tuple(value["groups"])})
 
 
@@ -51,6 +58,7 @@ def result_to_json(result: AggregationResult) -> Json:
     return {
         **_shallow_asdict(result),
         "refused": dict(result.refused),
+        "lengths": to_jsonable(result.lengths),
         **_model_and_state_to_json(result.model, result.state),
     }
 
@@ -58,7 +66,8 @@ def result_to_json(result: AggregationResult) -> Json:
 def result_from_json(value: Json) -> AggregationResult:
     """Rebuild the `AggregationResult` that the worker process returned as JSON."""
     model, state = file_from_json(value["model"]), file_from_json(value["state"])
-    return AggregationResult(**{**value, "included": tuple(value["included"]), "model": model, "state": state})
+    parts = {"included": tuple(value["included"]), "model": model, "state": state, "lengths": _lengths_from_json(value)}
+    return AggregationResult(**{**value, **parts})
 
 
 def file_to_json(file: BlobFile) -> Json:
@@ -99,6 +108,10 @@ def _file_fingerprint_from_json(value: Json) -> Fingerprint | None:
         return None
     inode, size, modified, changed = value["verified"]
     return inode, size, modified, changed
+
+
+def _lengths_from_json(value: Json) -> Lengths | None:
+    return None if value["lengths"] is None else Lengths.from_json(value["lengths"])
 
 
 def _shallow_asdict(value: RoundInputs | AggregationResult | UpdateInput | BlobFile) -> Json:

@@ -10,12 +10,13 @@ from collections.abc import Callable, Iterator
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.problems.evidence import Evidence
+from fabric_fl.reporting.problems.overlong import overlong
 from fabric_fl.reporting.problems.problem import KINDS, TaskProblem
 from fabric_fl.reporting.problems.updates import left_out
 
 __all__ = ["KINDS", "Evidence", "TaskProblem", "read_problems", "task_problems"]
 
-_FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (left_out,)
+_FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (left_out, overlong)
 
 
 def task_problems(evidence: Evidence) -> tuple[TaskProblem, ...]:

@@ -31,6 +31,8 @@ class Evidence:
         recent: The newest settled rounds, in order. Their number is limited, so that a long task costs no more.
         openings: The scores and metrics that validators revealed in these rounds.
         accounts: The cumulative scores of all rounds; empty while all rounds are in `recent`.
+        overlong_here: In a task without a guard, the overlong updates that a job has measured itself: their lengths in
+            per cent of the usual one, by round and sender.
     """
 
     def __init__(self, ledger: FLLedger, task: Task) -> None:
@@ -41,6 +43,7 @@ class Evidence:
         self.recent: Sequence[Settlement] = ()
         self.openings: Sequence[Opening] = ()
         self.accounts: Sequence[Merit] = ()
+        self.overlong_here: dict[int, Mapping[str, int]] = {}
         self._ledger = ledger
         self._is_training = kind_of(task.model.kind).continues
         self._window = max(_FEWEST_ROUNDS, min(_MOST_ROUNDS, _MOST_SCORES // (task.k * len(task.validators))))

@@ -5,15 +5,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from fabric_fl._text import listed
 from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.refusals import cause, refusals
 from fabric_fl.reporting.problems.evidence import Evidence
+from fabric_fl.reporting.problems.overlong import advice_after_exclusion, cause_of_exclusion
 from fabric_fl.reporting.problems.problem import TaskProblem
+from fabric_fl.reporting.problems.wording import rounds_of
 from fl_chaincode.records import Model
-from fl_chaincode.specification import MASK_SUM_INVALID
-
-_LISTED_ROUNDS = 4
+from fl_chaincode.specification import MASK_SUM_INVALID, TOO_LONG
 
 
 def left_out(evidence: Evidence) -> Iterator[TaskProblem]:
@@ -31,7 +30,8 @@ def left_out(evidence: Evidence) -> Iterator[TaskProblem]:
 def _left_out(evidence: Evidence, members: tuple[str, ...], code: str, models: Sequence[Model]) -> TaskProblem:
     """Return the problem that these `models` lack the members' updates, for the reason with this error code."""
     subject, verb = ("The update of ", "was") if len(members) == 1 else ("The updates of ", "were")
-    finding = subject + all_of(members) + f" {verb} left out in {_rounds(models)}, because {cause(code)}."
+    why = cause_of_exclusion(members[0], models) if code == TOO_LONG else cause(code)
+    finding = subject + all_of(members) + f" {verb} left out in {rounds_of(models)}, because {why}."
     used = [model for model in evidence.models if members[0] in model.included]
     returned = next((model for model in used if model.j > models[-1].j), None)
     # A member that returns and is left out again has a new problem, of which jobs must tell.
@@ -40,11 +40,6 @@ def _left_out(evidence: Evidence, members: tuple[str, ...], code: str, models: S
         finding += f" Round {returned.round} used {'its update' if len(members) == 1 else 'their updates'} again."
         return TaskProblem("left-out", members, finding, occasion=occasion, is_current=False)
     advice = all_of(members) + " can correct this, and then start the job again."
+    if code == TOO_LONG:
+        advice = advice_after_exclusion(evidence.task, members[0])
     return TaskProblem("left-out", members, finding, advice, occasion=occasion)
-
-
-def _rounds(models: Sequence[Model]) -> str:
-    """Return the models' rounds as "round 3", "rounds 3 and 5" or "12 rounds between round 3 and round 20"."""
-    if len(models) > _LISTED_ROUNDS:
-        return f"{len(models)} rounds between round {models[0].round} and round {models[-1].round}"
-    return f"round{'s' * (len(models) > 1)} {listed([str(model.round) for model in models])}"

@@ -21,7 +21,7 @@ def read(name):
 BLOBS, QUANTISATION, MASKING, HASHES, ROUNDS = map(read, ("blobs", "quantisation", "masking", "hashes", "rounds"))
 
 
-@pytest.mark.parametrize("name", ["blobs", "quantisation", "masking", "narrow", "ledger_hashes", "rounds"])
+@pytest.mark.parametrize("name", ["blobs", "quantisation", "masking", "narrow", "ledger_hashes", "rounds", "guard"])
 def test_stored_vectors_equal_the_generators_output(name):
     assert json.loads(json.dumps(getattr(generate, name)())) == read(name.removeprefix("ledger_"))
 
@@ -195,6 +195,14 @@ def test_two_rounds_give_the_bytes_that_exact_arithmetic_gives(case):
         assert round_["result"] == independent.result({**facts, **digests})
         for who, proof in round_["proofs"].items():
             assert proof == independent.proof({**facts, "organisation": who}, round_["aggregate"])
+
+
+def test_the_guards_vectors_follow_the_documented_rule():
+    cases = read("guard")
+
+    assert [case["lengths"] for case in cases] == [independent.guard(case) for case in cases]
+    assert [case["result"] for case in cases] == [independent.result(case) for case in cases]
+    assert [list(case["refused"]) for case in cases] == [[], ["Org3MSP"], ["Org3MSP"], [], ["Org2MSP"]]
 
 
 def test_one_round_of_the_vectors_is_committed_in_its_second_attempt():

@@ -224,6 +224,7 @@ def test_a_task_is_shown_in_sentences(call, created):
         "Each trains 1 epoch with sgd, learning rate 0.05, in batches of 16.",
         "The updates are combined by fedavg, after the rule norm-bound.",
         "Each update is weighted by its number of records, up to 3 times the median number.",
+        "A guard leaves out an update that is far longer than usual.",
         "It ends after 1 model.",
         "It pays up to 90 tokens. In a round, an average trainer earns 30 tokens.",
         "Its creator can cancel it at any time, and gets back what was not earned.",

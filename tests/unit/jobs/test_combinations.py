@@ -44,7 +44,7 @@ OPTIONS = {
     "sending": ("sealed", "in two steps"),
     "scoring": ("merit", "standing", "leave-one-out", "none"),
     "bits": (None, 8, 16),
-    **dict.fromkeys(SWITCHES, (False, True)),
+    **dict.fromkeys((*SWITCHES, "guard"), (False, True)),
 }
 WEIGHTED = OPTIONS["rule"][:2]
 FORBIDDEN = [
@@ -56,6 +56,9 @@ FORBIDDEN = [
     (("bits", 16), ("masks", False)),
     (("bits", 16), ("sampling", True)),
     (("scoring", "leave-one-out"), ("bits", 16)),
+    (("masks", True), ("guard", True)),
+    (("bits", 16), ("guard", True)),
+    *((("rule", rule), ("guard", True)) for rule in OPTIONS["rule"][2:]),
 ]
 PLAINEST = {name: values[0] for name, values in OPTIONS.items()}
 HARDEST = [
@@ -102,6 +105,7 @@ def options_of(task):
         "decay": task.training.decay == "0.7",
         "own": task.own is not None,
         "bits": task.bits,
+        "guard": task.guard is not None,
     }
     return options if task.masking else options | {"sending": task.sending or "in two steps"}
 
@@ -146,6 +150,9 @@ class Trial:
         sizes = [UNEQUAL[site % 5] if case["unequal"] else 16 for site in range(len(self.members))]
         self.data = {member: examples(site, sizes[site]) for site, member in enumerate(self.members)}
         self.stores = {member: BlobStore(folder / member / "store") for member in self.members}
+        if case["guard"]:  # The last member has its target in another unit.
+            x, y = self.data[self.members[-1]]
+            self.data[self.members[-1]] = x, 20 * y
         self._chain = MemoryLedger(self.members)
         self._connections = {member: Unreliable(self._chain.client(member)._contract) for member in self.members}
         self.ledger = self._chain.client(self.members[0])
@@ -179,6 +186,7 @@ class Trial:
             "aggregation": rule,
             "sending": case["sending"],
             "bits": case["bits"],
+            "guard": case["guard"],
             "server": {"step": case["server"]} | ({"learning_rate": 0.8} if case["server"] == "fedavg" else {}),
             "scoring": {"rule": case["scoring"]},
             "budget": 0 if case["scoring"] == "none" else BUDGET,
@@ -306,7 +314,8 @@ def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(
             narrow = rounded.get(rounds[model.round].base)
             assert oracle.run_round(model.j, trained, summands, narrow) == set(model.included)
             np.testing.assert_allclose(me.model(TASK, model.j).tensors.flat(), oracle.w, atol=2e-5, rtol=0)
-    assert oracle.has_clipped == case["clipping"]
+    assert oracle.has_clipped == case["clipping"] or case["guard"]  # The other unit can exceed a bound, too.
+    assert oracle.has_left_out == (case["guard"] and not case["clipping"]) or case["absence"]
 
     settled = [round_.settlement.payments for round_ in ledger.scores(TASK).rounds]
     paid = {member: sum(payments.get(member, 0) for payments in settled) for member in trial.members}
@@ -329,7 +338,7 @@ def test_options_cover_all_that_the_contract_supports():
 
 @pytest.mark.parametrize("pair", FORBIDDEN, ids=lambda pair: name_of(dict(pair)))
 def test_each_forbidden_pair_of_options_is_rejected(pair, tmp_path, worker):
-    with pytest.raises(FabricFLError, match=r"scaffold needs|FL-TASK-MASKING|choose bits"):
+    with pytest.raises(FabricFLError, match=r"scaffold needs|FL-TASK-MASKING|choose bits|the guard"):
         Trial(PLAINEST | dict(pair), tmp_path, worker).create()
 
 

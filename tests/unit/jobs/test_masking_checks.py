@@ -123,13 +123,16 @@ def test_the_task_after_a_member_has_left_starts_from_the_newest_model(joined: C
     ledger = joined.ledgers["Org1MSP"]
     status = ledger.status(TASK)
 
+    newest = joined.stores["Org1MSP"].read(status.head.model, status.task.model.size)
+
     def draft(**changes: Any) -> dict[str, Any]:
-        return next_task(status.task, status.head, b"the newest model", "next", **changes).spec
+        return next_task(status.task, status.head, newest, "next", **changes).spec
 
     with pytest.raises(FabricFLError, match="FL-TASK-FEW"):
         draft(without=["Org3MSP"])
     plain = draft(without=["Org3MSP"], plain=True)
     assert (plain["trainers"], plain["k"], "masking" in plain) == (["Org1MSP", "Org2MSP"], 2, False)
+    assert "guard" in plain
     replaced = draft(without=["Org3MSP"], including=["Org4MSP"])
     assert (replaced["trainers"], replaced["masking"]) == (["Org1MSP", "Org2MSP", "Org4MSP"], {"groups": 1})
     assert (replaced["validators"], replaced["q"]) == (["Org1MSP", "Org2MSP"], 2)

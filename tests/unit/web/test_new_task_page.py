@@ -294,8 +294,11 @@ def test_a_copy_has_every_field_of_its_original(tmp_path):
     changes = EVERY_FIELD | {"data": DataSpec(schema, counts, "whole-data").to_text(), "model": described.to_spec(blob)}
     original = scenario.create(**changes)
     # a new field is to be set here; the kinds of columns from several organisations fix nearly all of the others, and a
-    # copy of a study that is repeated begins a series of its own; a task with noise has no own layers
-    assert {field.name for field in fields(Task)} - {"crossing", "series", "own"} == original.keys() - {"schema"}
+    # copy of a study that is repeated begins a series of its own; a task with noise has no own layers, and
+    # one with masks no guard
+    assert {field.name for field in fields(Task)} - {"crossing", "series", "own", "guard"} == original.keys() - {
+        "schema"
+    }
     scenario.mint(ORG1, 50, "for-the-copy")
 
     with ServedPages(scenario.ledger, tmp_path, ORGANISATION, signs=True) as pages:

@@ -1,0 +1,48 @@
+"""Give a validator's aggregation the task's guard or, in a plain task without one, a guard that only measures."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from fabric_fl.aggregation import AggregationResult, RoundInputs
+from fabric_fl.jobs.context import JobContext
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.tasks.running_statistics import statistics_of
+from fl_chaincode.records import Lengths, Round
+from fl_chaincode.specification import GUARD_RULE, GuardSpec
+
+
+class LengthCheck:
+    """Has the updates of each round measured, and reports overlong ones that the ledger does not list.
+
+    Without a guard, the ledger has no usual length, so this job remembers its own from the round in which it started.
+    """
+
+    def __init__(self, context: JobContext) -> None:
+        self._context = context
+        task = context.task
+        self._is_advisory = task.guard is None and task.masking is None and kind_of(task.model.kind).is_trained
+        self._found: dict[int, Lengths] = {}  # by the model's number
+
+    def with_guard(self, inputs: RoundInputs, round_: Round) -> RoundInputs:
+        """Return a round's inputs with the guard, and with what it has found in earlier rounds."""
+        context, task = self._context, self._context.task
+        if task.guard is not None:
+            return replace(inputs, guard=task.guard, lengths=context.models.record(round_.j - 1).lengths)
+        if not self._is_advisory:
+            return inputs
+        names = context.models.layout(round_.j - 1).names
+        statistics = task.server.statistics or statistics_of(task.model.kind, task.model.architecture, names)
+        earlier = [j for j in self._found if j < round_.j]
+        before = self._found[max(earlier)] if earlier else None
+        guard = GuardSpec(GUARD_RULE, first=(0, 0), statistics=tuple(statistics))
+        return replace(inputs, guard=guard, lengths=before, is_advisory=True)
+
+    def note(self, round_: Round, result: AggregationResult) -> None:
+        """Remember a round's lengths, and add its overlong updates to the problems that this job reports."""
+        if not self._is_advisory or result.lengths is None:
+            return
+        self._found = {j: self._found[j] for j in sorted(self._found)[-2:]} | {round_.j: result.lengths}
+        if result.lengths.overlong:
+            member = self._context.organisation
+            member.problems.of(member.ledger, self._context.task).note_overlong(round_.number, result.lengths.overlong)

@@ -1,0 +1,106 @@
+"""Problems with updates that are far longer than the task's usual ones, whether or not its guard left them out."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from statistics import median_low
+
+from fabric_fl.aggregation.millionths import overlong_key
+from fabric_fl.ledger.display_names import Sentence, called
+from fabric_fl.reporting.problems.evidence import Evidence
+from fabric_fl.reporting.problems.problem import TaskProblem
+from fabric_fl.reporting.problems.wording import rounds_of
+from fl_chaincode.records import Model, Task
+from fl_chaincode.specification import ROBUST
+
+_CAUSES = (
+    "The usual causes are a higher learning rate, data in other units, and training that does not start from the "
+    "round's model."
+)
+
+
+def cause_of_exclusion(member: str, models: Sequence[Model]) -> str:
+    """Return the clause that says why the guard left a member's update out of these models."""
+    percents = [model.lengths.overlong.get(member, 0) for model in models if model.lengths]
+    return f"it was {_factor(percents)} as long as the usual update"
+
+
+def advice_after_exclusion(task: Task, member: str) -> Sentence:
+    """Return what it means for a member that the guard leaves its updates out, and what to do."""
+    unpaid = " It earns nothing for training until then." if task.budget else ""
+    return (
+        f"{_CAUSES} When "
+        + called(member)
+        + f" has corrected this and started its job again, its updates count automatically.{unpaid} Unusual data can "
+        "look the same; in that case, create the task with `guard=False`."
+    )
+
+
+def overlong(evidence: Evidence) -> Iterator[TaskProblem]:
+    """Yield a problem for each member whose overlong updates went into models."""
+    percents_in = _percents_by_round(evidence)
+    used: dict[str, list[Model]] = defaultdict(list)
+    for model in evidence.models:
+        for member in percents_in.get(model.round, ()):
+            if member in model.included:
+                used[member].append(model)
+    for member, models in used.items():
+        factor = _factor([percents_in[model.round][member] for model in models])
+        finding = (
+            "The update of " + called(member) + f" was {factor} as long as the usual update in {rounds_of(models)}, "
+            f"and went into the model{_why_used(evidence.task)}."
+        )
+        yield TaskProblem(
+            "overlong",
+            (member,),
+            finding,
+            _advice(evidence.task),
+            is_current=not _has_ended(evidence, member, models[-1]),
+        )
+
+
+def _percents_by_round(evidence: Evidence) -> Mapping[int, Mapping[str, int]]:
+    """Return each overlong update's length in per cent of the usual one, by round and sender.
+
+    Without a guard, validators publish it with their scores. It counts if most of them do.
+    """
+    task = evidence.task
+    if task.guard is not None:
+        return {model.round: model.lengths.overlong for model in evidence.models if model.lengths}
+    percents_in = {number: dict(percents) for number, percents in evidence.overlong_here.items()}
+    keys = {overlong_key(task.trainers, member): member for member in task.trainers}
+    for settled in evidence.recent:
+        for key in settled.metrics.keys() & keys.keys():
+            own = (opening for opening in evidence.openings if opening.round == settled.round)
+            values = [opening.metrics.get(key, 0) for opening in own if opening.organisation in settled.scorers]
+            if percent := median_low(values or [0]):
+                percents_in.setdefault(settled.round, {})[keys[key]] = percent
+    return percents_in
+
+
+def _has_ended(evidence: Evidence, member: str, last: Model) -> bool:
+    """Return whether a later round is known to have had no overlong update of the member that counted."""
+    known = evidence.models if evidence.task.guard is not None else evidence.models[: max(evidence.losses, default=0)]
+    return any(member in (*model.included, *model.refused) for model in known[last.j :])
+
+
+def _why_used(task: Task) -> str:
+    return "" if task.guard is None else ", because the guard leaves out only what is plainly wrong"
+
+
+def _advice(task: Task) -> str:
+    honest = "Unusual data or more steps of training can look the same, so this need not be a mistake."
+    if task.privacy is not None:
+        honest = "Noise on few records, or unusual data, can look the same, so this need not be a mistake."
+    can_guard = task.guard is None and task.privacy is None and ROBUST[task.aggregation.rule].weighted
+    return f"{_CAUSES} {honest}" + " A task with `guard=True` leaves out the longest updates." * can_guard
+
+
+def _factor(percents: Sequence[int]) -> str:
+    """Return lengths in per cent as "4.2 times" or "up to 120 times"."""
+    shortest, longest = (
+        f"{percent / 100:,.0f}" if percent >= 1000 else f"{percent / 100:.1f}"
+        for percent in (min(percents, default=0), max(percents, default=0))
+    )
+    return f"{longest} times" if shortest == longest else f"up to {longest} times"

@@ -1,0 +1,188 @@
+"""Whole tasks in which a member's update is overlong: the model, the payments, the notices and the audit."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from network_in_memory import NAMES, network_in_memory
+
+from fabric_fl import weights_of
+from fabric_fl.audit import replay_task
+from fabric_fl.audit.leave_out import rebuild_without
+from fabric_fl.jobs import wait_notices
+from fabric_fl.jobs.roles.length_check import LengthCheck
+from fabric_fl.reporting.problems import read_problems
+from fabric_fl.workspace import actions
+
+FIRST = np.float32([0.3, -0.2, 0.1, 0.2])
+EAST = "Org3MSP"
+
+
+def records(seed):
+    random = np.random.default_rng(seed)
+    x = random.normal(size=(60, 4))
+    return x, x @ [1, -1, 0.5, 2] + 0.1 * random.normal(size=60)
+
+
+DATA = {name: records(seed) for seed, name in enumerate(NAMES)}
+HOLDOUT = {name: records(10 + seed) for seed, name in enumerate(NAMES)}
+
+
+def fit(model, job):
+    x, y = job.data
+    return [model[0] - 0.2 * x.T @ (x @ model[0] - y) / len(y)]
+
+
+def lengthened(factor, rounds, fit=fit):
+    def odd_fit(model, job):
+        return [model[0] + (factor if job.round in rounds else 1) * (fit(model, job)[0] - model[0])]
+
+    return odd_fit
+
+
+def evaluate(model, data):
+    return {"loss": float(np.mean((data[0] @ model[0] - data[1]) ** 2))}
+
+
+@pytest.fixture
+def notices():
+    return []
+
+
+@pytest.fixture
+def network(tmp_path, notices):
+    with network_in_memory(tmp_path, notices) as started:
+        yield started
+
+
+def train(network, east=fit, *, others=fit, task="t", first=FIRST, names=NAMES, **fields):
+    usual = {"rounds": 4, "trainers": list(names), "min_updates": len(names)}
+    network["North"].create_task(task, weights_of([first]), **usual | fields)
+    scoring = {} if "scoring" in fields else {"holdout": {name: HOLDOUT[name] for name in names}, "evaluate": evaluate}
+    fits = {name: east if name == "East" else others for name in names}
+    return network.train(task, {name: DATA[name] for name in names}, model=[first], fit=fits, **scoring)
+
+
+def replay(network, folder):
+    north = network["North"]
+    return replay_task(north.ledger, north._member.reader, "t", folder / "replay")
+
+
+def about_length(notices):
+    return [notice for notice in notices if "as long as the usual update" in notice]
+
+
+def test_the_model_is_that_of_the_others_and_the_member_is_named_once_and_not_paid(network, notices, tmp_path):
+    result = train(network, lengthened(10, range(9)), budget=4000)
+
+    assert result.digest == train(network, task="two", names=NAMES[:2]).digest
+    assert (result.left_out, result.scores["East"].training) == ({"East": 4}, 0)
+    assert result.scores["East"].checking > 0
+    (notice,) = about_length(notices)
+    assert notice.startswith("t: The update of East was left out in round 1, because it was ")
+    for words in ("learning rate", "other units", "earns nothing for training", "Unusual data", "`guard=False`"):
+        assert words in notice
+    assert replay(network, tmp_path).identical
+
+
+def test_a_member_that_corrects_its_mistake_returns_and_is_paid_again(network, tmp_path):
+    result = train(network, lengthened(100, [2]), budget=4000)
+
+    ledger = network["North"].ledger
+    assert [EAST in model.included for model in ledger.models("t")[1:]] == [True, False, True, True]
+    (problem,) = (each for each in result.problems if each.kind == "left-out")
+    assert not problem.is_current
+    assert problem.finding.endswith("as long as the usual update. Round 3 used its update again.")
+    assert result.scores["East"].training > result.scores["North"].training / 2
+    assert replay(network, tmp_path).identical
+
+
+def test_an_honest_task_keeps_its_bytes_and_has_no_notice(network, notices):
+    assert train(network).digest == train(network, task="unguarded", guard=False).digest
+    assert not about_length(notices)
+
+
+@pytest.mark.parametrize(
+    ("fields", "words"),
+    [
+        ({"guard": False}, "`guard=True`"),
+        ({"first": np.zeros(4, np.float32)}, "`guard=True`"),
+        ({"first": FIRST + 30}, "the guard leaves out only what is plainly wrong"),
+    ],
+    ids=["turned off", "zeros", "below the floor"],
+)
+def test_an_overlong_update_that_stays_is_reported_once_and_is_in_the_ledgers_problems(network, notices, fields, words):
+    def step(model, job):
+        return [model[0] - np.float32([0.1, 0, 0, 0])]
+
+    result = train(network, lengthened(4, [1], step), others=step, **fields)
+
+    (notice,) = about_length(notices)
+    assert "The update of East was" in notice
+    assert "in round 1, and went into the model" in notice
+    assert words in notice
+    assert not result.left_out
+    overlong = [each for each in read_problems(network["South"].ledger, "t") if each.kind == "overlong"]
+    assert [(each.members, each.is_current) for each in overlong] == [((EAST,), False)]
+    assert not any(name.startswith("unrelated") for row in result.history for name in row)
+
+
+def test_a_task_without_scores_or_a_guard_still_reports_an_overlong_update(network, notices):
+    train(network, lengthened(20, [4]), guard=False, scoring={"rule": "none"})
+
+    (notice,) = about_length(notices)
+    assert "in round 4, and went into the model" in notice
+
+
+def test_the_audit_finds_a_majority_that_ignores_the_guard(network, tmp_path, monkeypatch):
+    def lenient(self, inputs, round_, with_guard=LengthCheck.with_guard):
+        inputs = with_guard(self, inputs, round_)
+        return replace(inputs, guard=replace(inputs.guard, usual=(2**40, 2**40)))
+
+    monkeypatch.setattr(LengthCheck, "with_guard", lenient)
+    train(network, lengthened(10, [1]), rounds=1)
+
+    findings = [finding for each in replay(network, tmp_path).rounds for finding in each.findings]
+    assert ("included", EAST) in [(finding.what, finding.organisation) for finding in findings]
+
+
+def test_rebuilding_without_another_member_does_not_let_the_overlong_update_in(network, tmp_path):
+    train(network, lengthened(10, range(9)), rounds=2)
+    north = network["North"]
+
+    rebuilt = rebuild_without(
+        north.ledger, north._member.reader, "t", "Org2MSP", tmp_path / "rounds", tmp_path / "model"
+    )
+
+    assert [each.included for each in rebuilt] == [("Org1MSP",), ("Org1MSP",)]
+
+
+def test_a_task_that_continues_inherits_the_usual_length_in_its_own_quantisation(network):
+    train(network, rounds=2)
+    north = network["North"]
+    usual = north.ledger.latest_model("t").lengths.usual
+
+    coarser = north.create_task("coarser", {"from": "t"}, quantisation={"f": 20})
+    following = actions.continue_task(north._member, "t", "following").record
+
+    assert (coarser.guard.usual, following.guard.usual) == (tuple(length >> 4 for length in usual), usual)
+    assert following.guard.first[0] / 2**24 == pytest.approx(np.linalg.norm(north.model("t", 2).tensors.flat()))
+    assert north.create_task("third", {"from": "following"}).guard.usual == usual
+
+
+@pytest.mark.parametrize("guard", [True, False])
+def test_only_the_creator_of_a_guarded_task_learns_that_older_jobs_cannot_join(network, monkeypatch, guard):
+    monkeypatch.setattr(wait_notices, "_SOON_S", 0)
+    network["North"].create_task("t", weights_of([FIRST]), guard=guard)
+    said = {name: [] for name in NAMES[:2]}
+    for name in said:
+        network[name].ledger.join_task("t")
+
+    for name, notices in said.items():
+        me = network[name]
+        announcer = wait_notices.Announcer(me.ledger, me.msp_id, notices.append)
+        for _ in range(2):
+            announcer.observe(me.ledger.status("t"))
+
+    advice = "If East (Org3MSP) cannot upgrade, create the task with `guard=False`."
+    assert [sum(advice in notice for notice in notices) for notices in said.values()] == [guard, 0]

@@ -1,0 +1,154 @@
+"""Which new tasks have the guard, and what they write into it."""
+
+import json
+
+import numpy as np
+import pytest
+from network_in_memory import network_in_memory
+
+from fabric_fl import FabricFLError, weights_of
+from fabric_fl.aggregation import encode
+from fabric_fl.learning import describe_mlp
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.tasks.arguments import draft_of
+from fabric_fl.tasks.notices import APP_DIGEST
+from fabric_fl.tasks.replace import replace_task
+from fabric_fl.tasks.resolve import resolve
+from fabric_fl.tasks.taskfile import read_task_file
+
+MODEL = weights_of([np.float32([3, 4])])
+ZEROS = weights_of([np.zeros(2, np.float32)])
+NETWORK = describe_mlp([2, 1])
+TRAINERS = ["Org1MSP", "Org2MSP", "Org3MSP"]
+FIVE = [5 * 2**24] * 2
+NOISE = {"privacy": {"epsilon": 3}, "purpose": "research"}
+
+
+@pytest.fixture(scope="module")
+def north(tmp_path_factory):
+    with network_in_memory(tmp_path_factory.mktemp("guard"), []) as started:
+        yield started["North"]
+
+
+def drafted(model=MODEL, **fields):
+    return draft_of(model, {"id": "t", "trainers": TRAINERS, **fields})
+
+
+@pytest.mark.parametrize(
+    ("model", "fields", "has_guard"),
+    [
+        (MODEL, {}, True),
+        (NETWORK, {}, True),
+        (MODEL, {"bits": 8, "server": {"step": "fedyogi"}}, True),
+        (MODEL, {"guard": False}, False),
+        (MODEL, {"masking": True}, False),
+        (MODEL, {"aggregation": {"rule": "none"}}, False),
+        (MODEL, {"aggregation": {"rule": "none"}, "guard": True}, True),
+        (MODEL, {"config": {APP_DIGEST: "x"}}, False),
+        (NETWORK, NOISE, False),
+        (NETWORK, NOISE | {"guard": True}, True),
+        (ZEROS, {}, False),
+        (ZEROS, {"guard": True}, True),
+    ],
+)
+def test_the_guard_is_the_default_of_plain_training_and_the_creator_decides_otherwise(model, fields, has_guard):
+    assert ("guard" in drafted(model, **fields).spec) == has_guard
+
+
+def test_the_guard_has_the_first_models_lengths_and_leaves_the_other_fields_as_they_were():
+    model = weights_of({"w": np.float32([3, 4]), "running_var": np.float32([12])})
+
+    spec = dict(drafted(model, quantisation={"f": 4}).spec)
+
+    assert spec.pop("guard") == {"v": 1, "first": [13 * 16, 5 * 16], "statistics": [1]}
+    assert spec == drafted(model, quantisation={"f": 4}, guard=False).spec
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"guard": True, "masking": True}, "which masking hides"),
+        ({"guard": True, "aggregation": {"rule": "median"}}, "median already withstands"),
+        ({"guard": 3}, "guard"),
+        ({"quantisation": {"f": 99}}, "quantisation.f"),
+    ],
+)
+def test_a_guard_that_cannot_work_is_rejected_with_the_reason(north, fields, message):
+    with pytest.raises(FabricFLError, match=message):
+        north.create_task("never", MODEL, **fields)
+
+
+def task_file(folder, lines="", model=NETWORK, name="filed"):
+    (folder / "model.json").write_text(model.architecture)
+    (folder / "initial").write_bytes(encode(model.initial))
+    files = {"kind": model.kind, "loss": model.loss, "architecture": "model.json", "initial": "initial"}
+    (folder / "task.yaml").write_text(f"id: {name}\ntrainers: {TRAINERS}\nmodel: {json.dumps(files)}\n{lines}")
+    return read_task_file(folder / "task.yaml")
+
+
+def test_a_task_file_decides_with_true_and_false_and_plain_brings_the_default_back(tmp_path):
+    def has_guard(lines, change=lambda draft: draft):
+        return "guard" in change(task_file(tmp_path, lines)).spec
+
+    assert [has_guard(lines) for lines in ("", "guard: true", "guard: false", "guard: none")] == [1, 1, 0, 0]
+    assert not has_guard("masking: {groups: 1}")
+    assert has_guard("masking: {groups: 1}", lambda draft: draft.plain())
+    assert not has_guard("masking: {groups: 1}\nguard: false", lambda draft: draft.plain())
+
+
+def test_a_task_that_replaces_another_measures_its_own_first_model(north, tmp_path):
+    def replaced(model):
+        draft = resolve(north.ledger, task_file(tmp_path, model=model))
+        return replace_task(north.ledger, north._member.store, north.msp_id, draft).task
+
+    other = describe_mlp([2, 1], seed=5)
+    first, second = replaced(NETWORK), replaced(other)
+
+    assert second.id == "filed-2"
+    assert first.guard.first != second.guard.first == tuple(drafted(other).spec["guard"]["first"])
+
+
+@pytest.mark.parametrize("guard", [None, True])
+def test_a_script_that_draws_new_weights_finds_its_task_again(north, guard):
+    first = north.create_task(f"again-{guard}".lower(), MODEL, guard=guard)
+
+    assert north.create_task(first.id, weights_of([np.float32([6, 8])]), guard=guard) == first
+    assert list(first.guard.first) == FIVE
+
+
+def test_an_older_contract_gets_the_task_without_the_guard_and_the_call_can_be_repeated_after_its_upgrade(
+    north, caplog
+):
+    class Older:
+        evaluate = north.ledger._contract.evaluate
+
+        def submit(self, name, *arguments):
+            if '"guard"' in arguments[0]:
+                raise LedgerRefused("FL-JSON-FIELD", "task has the unknown field guard")
+            return north.ledger._contract.submit(name, *arguments)
+
+    created = FLLedger(Older()).create_task(resolve(north.ledger, drafted(id="old")).spec)
+
+    assert (created.guard, created.aggregation.heaviest) == (None, 3)
+    assert "the contract is older than this program and has no guard" in caplog.text
+    assert north.create_task("old", MODEL) == created
+
+
+@pytest.mark.parametrize(
+    ("earlier", "fields", "has_guard"),
+    [
+        ({}, {}, True),
+        ({}, {"aggregation": {"rule": "norm-bound", "norm": 1}}, True),
+        ({}, {"aggregation": {"rule": "median"}}, False),
+        ({}, {"masking": True}, False),
+        ({}, {"guard": False}, False),
+        ({"guard": False}, {}, False),
+        ({"guard": False}, {"guard": True}, True),
+        ({"masking": True}, {"masking": False}, True),
+    ],
+)
+def test_a_task_that_continues_another_inherits_the_guard_where_it_can_work(tmp_path, earlier, fields, has_guard):
+    with network_in_memory(tmp_path, []) as network:
+        network["North"].create_task("first", MODEL, **earlier)
+
+        assert (network["North"].create_task("second", {"from": "first"}, **fields).guard is not None) == has_guard

@@ -41,6 +41,7 @@ from fabric_fl.aggregation.block_reader import UpdatePass
 from fabric_fl.aggregation.files import fingerprint
 from fabric_fl.aggregation.pipeline import Step
 from fabric_fl.aggregation.worker import messages
+from fl_chaincode.specification import GUARD_RULE, GuardSpec
 
 SIZES = (1, 10, 100)  # MB of an update
 UPDATES = 5
@@ -69,6 +70,7 @@ def _measure_summing(folder: Path, size: int) -> list[Result]:
     runs = [[_measure_in_subprocess("sums", size, round_, cores=cores) for cores in (1, 2)] for _ in range(PROCESSES)]
     single, double = map(_median_of_each_figure, zip(*runs, strict=True))
     written = _measure_in_subprocess("writing", size, round_, cores=2)
+    guarded = _measure_in_subprocess("guarding", size, round_, cores=2)
     ratio, faster = single["sum"] / single["sha"], single["sum"] / double["sum"]
     label = f"{UPDATES} updates of {size} MB"
     rate = UPDATES * size / single["sum"] / 1000
@@ -87,6 +89,12 @@ def _measure_summing(folder: Path, size: int) -> list[Result]:
             note=f"{1000 * written['fetch']:.3g} ms, copied into the own store's file system",
         ),
         Result(f"aggregate {label}, two cores", 1000 * written["aggregate"], unit="ms", note="sum, A, model and state"),
+        Result(
+            f"aggregate {label} with the guard / without it, two cores",
+            guarded["with"] / guarded["without"],
+            1.1 if size == MODEL else None,
+            note=f"{1000 * guarded['with']:.3g} ms / {1000 * guarded['without']:.3g} ms",
+        ),
     ]
 
 
@@ -120,7 +128,7 @@ def _median_of_each_figure(runs: Sequence[dict[str, float]]) -> dict[str, float]
 def _measure_in_subprocess(what: str, size: int, round_: RoundInputs | None, *, cores: int) -> dict[str, float]:
     """Run one aggregation benchmark in a subprocess limited to `cores` CPU cores, and return its measurements by name.
 
-    `what` names the function of this module to run: `sums`, `writing`, `memory` or `quantising`.
+    `what` names the function of this module to run: `sums`, `writing`, `guarding`, `memory` or `quantising`.
     """
     command = [sys.executable, "-m", "bench.aggregation", what, str(size), str(cores)]
     environment = {**os.environ, **worker.ENVIRONMENT}  # as in the aggregation worker
@@ -232,6 +240,14 @@ def writing(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
     return {"sha": sha, "aggregate": whole, "fetch": fetched}
 
 
+def guarding(round_: RoundInputs, size: int, cores: int) -> dict[str, float]:
+    """Return the median seconds of a round's whole aggregation `with` the guard, and `without` it."""
+    folder, guarded = round_.model.path.parent, replace(round_, guard=GuardSpec(GUARD_RULE, first=(0, 0)))
+    verify_and_sum(round_)
+    times = _median_times_in_turn(size, lambda: _aggregate(guarded, folder), lambda: _aggregate(round_, folder))
+    return dict(zip(("with", "without"), times, strict=True))
+
+
 def _update_file_paths(round_: RoundInputs) -> list[Path]:
     """Return the paths of a round's update files, skipping updates that have no file."""
     return [update.path for update in round_.updates if update.path is not None]
@@ -258,7 +274,13 @@ def main(what: str, size: str, cores: str) -> None:
     os.sched_setaffinity(0, sorted(os.sched_getaffinity(0))[: int(cores)])
     given = json.load(sys.stdin)
     round_ = None if given is None else messages.inputs_from_json(given)
-    work: dict[str, Any] = {"sums": sums, "writing": writing, "memory": memory, "quantising": quantising}
+    work: dict[str, Any] = {
+        "sums": sums,
+        "writing": writing,
+        "guarding": guarding,
+        "memory": memory,
+        "quantising": quantising,
+    }
     print(json.dumps(work[what](round_, int(size), int(cores))))
 
 

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import argparse
-import multiprocessing
-import os
-import sys
-import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import Executor, ProcessPoolExecutor
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Executor
 from pathlib import Path
 from statistics import fmean
 
-from bench import sites
 from bench.pay import goals, idling, lengthening, natural, rule_costs, shapley
 from bench.pay.cases import ATTACKED, RULES, Attacked, attacked
 from bench.pay.senders import ATTACKS
+from bench.report_page import Part, run_parts
 
 PAGE = Path(__file__).with_name("README.md")
 SEED = 271_828  # the rule merit was tuned with other seeds
@@ -25,35 +20,6 @@ In the next tables, two of eight organisations attack a task of ten rounds under
 and aggregation. A cell has the last model's accuracy on unseen digits; how often the attack reaches its aim, if it has
 one; and an attacker's payment. Label flip wants each digit d to be taken for 9 - d, and the backdoor every marked
 picture for a 0. Means are over {} seeds."""
-
-
-def main() -> None:
-    """Run the payment simulations in parallel, and write their tables into README.md."""
-    parser = argparse.ArgumentParser(prog="python -m bench.pay", description=__doc__)
-    parser.add_argument("part", nargs="?", choices=PARTS, help="the only part to simulate")
-    parser.add_argument("--heart", type=Path, metavar="FOLDER", help="the folder with the UCI data set Heart Disease")
-    options = parser.parse_args()
-    parts, heart = [options.part] if options.part else list(PARTS), options.heart
-    if heart is not None:
-        try:
-            sites.sites(sites.HEART, heart)
-        except FileNotFoundError as error:
-            parser.error(str(error))
-    for name in ("OPENBLAS_NUM_THREADS", "OMP_NUM_THREADS", "FABRIC_FL_THREADS"):
-        os.environ[name] = "1"  # One process per core; the spawned processes inherit this.
-    began = time.monotonic()
-    with ProcessPoolExecutor(os.cpu_count(), multiprocessing.get_context("spawn")) as processes:
-        for name in parts:
-            print(write(name, PARTS[name](processes, heart)))
-    print(f"{time.monotonic() - began:.0f} s", file=sys.stderr)
-
-
-def write(part: str, lines: Iterable[str]) -> str:
-    """Replace one generated section of README.md with these lines, and return them as one text."""
-    written, start, end = "\n".join(lines), f"<!-- {part} -->\n", f"<!-- /{part} -->"
-    before, _, rest = PAGE.read_text().partition(start)
-    PAGE.write_text(f"{before}{start}{written}\n{end}{rest.partition(end)[2]}")
-    return written
 
 
 def fairness(processes: Executor, seed: int) -> Iterator[str]:
@@ -117,7 +83,7 @@ def _without(heart: Path | None) -> list[str]:
     return [] if heart else ["The heart data are left out, because no folder was named with `HEART=FOLDER`.", ""]
 
 
-PARTS: Mapping[str, Callable[[Executor, Path | None], Iterable[str]]] = {
+PARTS: Mapping[str, Part] = {
     "shapley": lambda processes, _: shapley.comparison(processes),
     "idling": lambda processes, _: idling.comparison(processes),
     "sites": lambda processes, heart: [*natural.comparison(processes, heart), *_without(heart)],
@@ -127,4 +93,4 @@ PARTS: Mapping[str, Callable[[Executor, Path | None], Iterable[str]]] = {
 }
 
 if __name__ == "__main__":
-    main()
+    run_parts(__doc__, PAGE, PARTS)

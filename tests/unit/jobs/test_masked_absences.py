@@ -73,6 +73,11 @@ def leave(*_):
     raise AwayError
 
 
+def away_after_one_model(_member, job):
+    if job.round > 1:
+        raise AwayError
+
+
 @pytest.fixture
 def sites(tmp_path):
     @contextmanager
@@ -133,6 +138,20 @@ def test_if_every_group_skips_a_job_ends_and_the_task_goes_on_when_it_has_exampl
         six.start(member)
         wait_for(lambda: six.ledger.head("t").j == 1)
         assert member in six.ledger.model("t", 1).included
+
+
+def test_the_partners_of_an_absent_member_are_not_blamed(sites):
+    with sites(6) as six:
+        task = six.create(groups=2, rounds=2, patience_s=patience_s(3), aggregation={"rule": "norm-bound", "norm": 4})
+        away, *partners = task.groups[1]
+        six.start(away, before=away_after_one_model)
+        six.finish(six.start(*partners, *task.groups[0]))
+
+        assert six.ledger.round("t", 2).missed == (away,)
+        assert six.ledger.model("t", 2).refused == dict.fromkeys(partners, "FL-MASK-GROUP")
+        assert [notice.partition("which lacked ")[2] for notice in six.said("model 2 lacks your update")] == [
+            f"Site{away[3]} ({away})."
+        ] * 2
 
 
 def test_all_learn_who_has_lost_its_key_and_the_running_job_goes_on_with_a_restored_one(sites, tmp_path):

@@ -21,7 +21,7 @@ LIBRARY_PYTEST := $(KEEP_BYTECODE) TFF_PYTHON=$(abspath $(BIN))/python $(LIBRARI
 LIBRARY_TESTS := $(LIBRARY_PYTEST) tests/libraries
 
 .DEFAULT_GOAL := help
-.PHONY: help python demo demo-plain demo-masked check check-changed test test-core test-rest test-libraries test-oldest-flower test-all test-durations test-fabric chaos soak bench bench-scores bench-guard docs lint lint-libraries network-up network-down network-status clean quick-tests tff-platform
+.PHONY: help python demo demo-plain demo-masked check check-changed test test-core test-rest test-libraries test-oldest-flower test-all test-durations test-fabric chaos soak bench bench-scores bench-guard bench-problems docs lint lint-libraries network-up network-down network-status clean quick-tests tff-platform
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' Makefile
@@ -88,6 +88,9 @@ bench-scores: $(STAMP) ## simulate the scoring rules, and write the tables of be
 
 bench-guard: $(if $(filter pretrained,$(PART)),$(LIBRARIES)/.synced,$(STAMP)) ## measure what the guard stops, into bench/guard/README.md (10 minutes of processor time; HEART=FOLDER; PART=pretrained)
 	@$(if $(filter pretrained,$(PART)),$(LIBRARIES)/bin,$(BIN))/python -m bench.guard $(PART) $(if $(HEART),--heart "$(HEART)")
+
+bench-problems: $(STAMP) ## measure how often a member's mistake is reported, for docs/mistakes.md (three minutes of processor time; HEART=FOLDER adds real hospitals)
+	@$(BIN)/python -m bench.problems $(if $(HEART),--heart "$(HEART)")
 
 docs: $(STAMP) ## build the manual, with search and the reference, into build/manual/site; any warning is an error
 	@$(KEEP_BYTECODE) $(BIN)/python -m manual

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from fabric_fl.ledger.waiting import Stopped
     from fabric_fl.models import CommittedModel
     from fabric_fl.reporting.best_model import BestModel
+    from fabric_fl.reporting.problems import TaskProblem
     from fl_chaincode.records import Task
 
 _COMMAND = "  fabric-fl "
@@ -270,6 +271,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     from fabric_fl.reporting.best_model import best_model
     from fabric_fl.reporting.budgets import privacy_sentences
     from fabric_fl.reporting.masking_notice import awaited, privacy, warnings
+    from fabric_fl.reporting.problems import read_problems
     from fabric_fl.reporting.revoked import revoked_data
     from fabric_fl.tasks.taskgroup import Question
 
@@ -287,6 +289,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
             stuck = (*stuck, older)
         revoked = [data.sentence for data in revoked_data(session.ledger, task)]
         left = declined(session.ledger, status)
+        problems = read_problems(session.ledger, task)
     spec, head = status.task.to_json(), status.head.to_json()
     waits = {"waits for": ", ".join(status.absent)} if status.absent else {}
     waits |= {"does not take part": ", ".join(left)} if left else {}
@@ -306,6 +309,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     rows = [(label(name), value if name in waits else _abbreviate_value(value)) for name, value in shown.items()]
     value = with_decimals({"task": spec, "head": head}) | ({"revoked": revoked} if revoked else {})
     value |= {"stopped_without": list(stop.organisations)} if stop else {}
+    value |= {"problems": [problem.to_json() for problem in problems]} if problems else {}
     if every or out.is_json:
         out.table(("FIELD", "VALUE"), rows, value)
         return
@@ -313,7 +317,8 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         click.echo(f"{question.name} is {state}. It has only its initial counts:")
     if left:
         stuck = (all_of(left) + (" does" if len(left) == 1 else " do") + " not take part.", *stuck)
-    for line in _summary_lines(status, best, noise, (*("It " + str(wait) + "." for wait in pending), *stuck), revoked):
+    stuck = (*("It " + str(wait) + "." for wait in pending), *stuck)
+    for line in _summary_lines(status, best, noise, stuck, revoked, problems):
         click.echo(line if line.startswith(_COMMAND) else with_names(line))
 
 
@@ -461,9 +466,14 @@ def _command_row(command: str) -> str:
 
 
 def _summary_lines(
-    status: TaskStatus, best: BestModel | None, noise: str, stuck: Iterable[str] = (), revoked: Iterable[str] = ()
+    status: TaskStatus,
+    best: BestModel | None,
+    noise: str,
+    stuck: Iterable[str] = (),
+    revoked: Iterable[str] = (),
+    problems: Iterable[TaskProblem] = (),
 ) -> Iterator[str]:
-    """Yield a task's summary: its progress, what it waits for, its best model, who reads updates, and its rules."""
+    """Yield a task's summary: its progress and waits, its best model, who reads updates, its problems and rules."""
     from fabric_fl.reporting.masking_notice import privacy
     from fabric_fl.reporting.task_text import sentences
     from fabric_fl.reporting.validators import trust_notice
@@ -481,6 +491,12 @@ def _summary_lines(
     yield trust_notice(task) + "."
     if noise:
         yield noise
+    for problem in problems:
+        yield ""
+        yield ("Problem: " if problem.is_current else "Earlier problem: ") + problem.text
+        if problem.command:
+            yield problem.next_step + ":"
+            yield _COMMAND + runnable(problem.command).removeprefix(_COMMAND.lstrip())
     yield ""
     yield from sentences(task.to_json(), readers=False)
     yield ""

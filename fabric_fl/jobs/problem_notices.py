@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from weakref import WeakValueDictionary
 
 from fabric_fl.ledger import FLLedger
@@ -19,6 +19,7 @@ class ProblemWatch:
     def __init__(self, ledger: FLLedger, task: Task, *, is_shared: bool) -> None:
         self._evidence, self._is_shared = Evidence(ledger, task), is_shared
         self._reported: set[tuple[str, ...]] = set()
+        self._commands: set[tuple[tuple[str, ...], str]] = set()  # A member's second problem does not repeat one.
         self._is_examined = True
         self._lock = threading.Lock()
 
@@ -33,7 +34,9 @@ class ProblemWatch:
             if self._is_examined:
                 return []
             new = [problem for problem in task_problems(self._evidence) if problem.key not in self._reported]
-            notices = list(self._written(new, ledger, me)) if new else []
+            fresh = [each.without_command() if (each.members, each.command) in self._commands else each for each in new]
+            notices = list(self._written(fresh, ledger, me)) if new else []
+            self._commands.update((each.members, each.command) for each in new if each.members)
             self._reported.update(problem.key for problem in new)
             self._is_examined = True  # Only now, because reading the names can fail.
             return notices
@@ -49,6 +52,16 @@ class ProblemWatch:
         for problem in problems:
             whose = ", about your organisation" if me in problem.members and not self._is_shared else ""
             yield f"{name_of(self._evidence.task)}{whose}: {problem.with_names(names, ids=False)}"
+
+
+def last_model_notice(task: str, number: int, problems: Iterable[TaskProblem]) -> str:
+    """Return a warning that the model with this number, which `train` returns, is from a diverged task; else ""."""
+    if not any(problem.kind == "diverges" and problem.occasion for problem in problems):
+        return ""
+    return (
+        f"{task} has diverged, and the result holds its last model, number {number}. `me.best({task!r})` fetches the "
+        "best one."
+    )
 
 
 class ProblemWatches:

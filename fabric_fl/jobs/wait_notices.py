@@ -19,6 +19,7 @@ _SOON_S = 5.0
 """Seconds before a wait is reported. Short waits are normal within a round."""
 _CHECK_S = 30.0
 """Seconds between two checks whether the task needs an organisation that has left."""
+_IF_SUSPENDED = "If a trainer is suspended, reinstate it or cancel the task"
 
 
 class Waiting(str):
@@ -82,7 +83,7 @@ class Announcer:
                 notice += ". When your table has new ones, stop this program and start it again"
             text = named(f"{name_of(status.task)} " + notice, self._names_with(now))
             is_stuck = any(wait.what == "selection" for wait in now)  # No job can end that, so it is a warning.
-            self._notify(f"{text}. `fabric-fl todo` shows what to do" if is_stuck else Waiting(text))
+            self._notify(f"{text}. {_IF_SUSPENDED}" if is_stuck else Waiting(text))
         if now and time.monotonic() - self._since >= _SOON_S:
             self._name_guard(status)
 

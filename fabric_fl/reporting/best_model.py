@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from fabric_fl.aggregation.millionths import is_capped, loss_limit, metric_values
@@ -39,7 +40,11 @@ class BestModel:
 
 def best_model(board: ScoreBoard) -> BestModel | None:
     """Return the task's model with the lowest held-out loss; None if no validator has measured a loss."""
-    losses = _losses(board)
+    return best_of(_losses(board))
+
+
+def best_of(losses: Mapping[int, float]) -> BestModel | None:
+    """Return the best model, given the losses by the models' numbers; None if there are none."""
     if not losses:
         return None
     number = min(losses, key=lambda j: (losses[j], j))
@@ -60,10 +65,14 @@ def number_to_use(ledger: FLLedger, task: str) -> int:
 
 def diverges(board: ScoreBoard) -> bool:
     """Return whether training diverges: the newest loss has hit its cap, or is far above the best earlier loss."""
-    losses = _losses(board)
+    return has_diverged(_losses(board))
+
+
+def has_diverged(losses: Mapping[int, float]) -> bool:
+    """Return whether the newest of these losses, which are keyed by the model's number, shows divergence."""
     if not losses:
         return False
-    *before, newest = losses.values()
+    *before, newest = (losses[number] for number in sorted(losses))
     return is_far_worse(newest, min(before, default=None))
 
 

@@ -52,7 +52,13 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         work.append(f"Your own code gets these settings: {settings}.")
     if task.get("own"):
         work.append(f"These weights stay with each organisation: {', '.join(task['own'])}.")
-    if heaviest is not None:
+    if heaviest is not None and task.get("masking"):
+        groups = f" Only a whole group is limited, to {count_of(heaviest, 'time')} the median group's number."
+        work.append(
+            "Each update is weighted by its number of records; under masks, `heaviest` does not limit that."
+            + groups * (task["masking"]["groups"] > 1)
+        )
+    elif heaviest is not None:
         work.append(
             f"Each update is weighted by its number of records, up to {count_of(heaviest, 'time')} the median number."
         )

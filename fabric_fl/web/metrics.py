@@ -12,10 +12,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from fabric_fl.ledger.mirror import Snapshot
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
+from fabric_fl.reporting.problems import METRIC_HELP, current_by_kind
+from fabric_fl.web.queries.problems import problems_of
 from fabric_fl.web.rendering import AsyncLRUCache
 from fabric_fl.web.state import Service
-from fl_chaincode.records import Head, Round
+from fl_chaincode.records import RUNNING, Head, Round
 from fl_chaincode.state import key_range
 
 
@@ -37,6 +39,7 @@ class LedgerCollector(Collector):
         yield _prometheus_gauge("fabric_fl_job_problems", about, checks.count("jobs"))
         with self._service.snapshot() as snapshot:
             yield from _round_metrics(snapshot)
+            yield _task_problems(snapshot)
 
 
 def metrics(service: Service) -> Route:
@@ -54,6 +57,15 @@ def metrics(service: Service) -> Route:
 
 def _prometheus_gauge(name: str, about: str, value: float) -> Metric:
     return GaugeMetricFamily(name, about, value=value)
+
+
+def _task_problems(snapshot: Snapshot) -> Metric:
+    """Return the number of current problems of each running task, by kind."""
+    problems = GaugeMetricFamily("fabric_fl_task_problems", METRIC_HELP, labels=["task", "kind"])
+    for head in mirrored_ledger(snapshot).records(Head):
+        for kind, count in current_by_kind(problems_of(snapshot, head.task)).items() if head.status == RUNNING else ():
+            problems.add_metric([head.task, kind], count)
+    return problems
 
 
 def _round_metrics(snapshot: Snapshot) -> Iterator[Metric]:

@@ -62,14 +62,14 @@ class DivergenceCheck:
                 if number > round_.number - _MAX_DIVERGED_ROUNDS
             }
             self._judged[round_.number] = after > loss_limit(before, worst)
-            if self._judged[round_.number]:
+            if self._judged[round_.number] and not self._judged.get(round_.number - 1):  # A repetition adds nothing.
                 self._notify(
                     round_.number,
                     f" rejects the new model. On its held-out records, the loss would rise from {before:.3g} to "
                     f"{after:.3g}, and `worst` allows {worst} times the last one. "
                     + self._cause(round_, inputs, result, loss_limit(before, worst)),
                 )
-                self._cancel_after_repeated_divergence(round_.number)
+            self._cancel_after_repeated_divergence(round_.number)
         return self._judged[round_.number]
 
     def _cause(self, round_: Round, inputs: RoundInputs, result: AggregationResult, limit: float) -> str:

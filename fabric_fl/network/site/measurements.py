@@ -1,4 +1,4 @@
-"""Measure a site for Prometheus: its standing participant, what `doctor` finds, its disk and its nodes."""
+"""Measure a site for Prometheus: its standing participant, its tasks, what `doctor` finds, its disk and its nodes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.standing.connection import open_ledger
 from fabric_fl.jobs.standing.participant import StandingParticipant
+from fabric_fl.ledger import FLLedger
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import Finding, examine, examine_channel, jobs, ledger
 from fabric_fl.network.fabric.engine import local_topology
@@ -21,6 +23,8 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.plan import load
+from fabric_fl.reporting.problems import METRIC_HELP, Evidence, current_by_kind, task_problems
+from fl_chaincode.records import RUNNING, Head
 from hlf.profile import ConnectionProfile
 
 logger = logging.getLogger(__name__)
@@ -37,6 +41,7 @@ _HELP = {
     "fabric_fl_jobs_running": "Jobs that the standing participant runs.",
     "fabric_fl_tasks_not_taken": "Running tasks that name the organisation, and for which it starts no job.",
     "fabric_fl_job_problems": "Jobs that fail or have ended too early, and tasks that cannot continue.",
+    "fabric_fl_task_problems": METRIC_HELP,
     "fabric_fl_network_problems": "What `fabric-fl doctor` finds.",
     "fabric_fl_channel_height": "The most blocks that any member's peer has.",
     "fabric_fl_disk_free_bytes": "Free space on the disk of the network, or else of the private folder.",
@@ -67,9 +72,12 @@ class Measurements:
         self._disk = loaded.participant.private if self._home is None else self._home.root
         self._checked: dict[str, float] = {}
         self._problems: dict[str, list[Finding]] = {}
+        self._evidence: dict[str, Evidence] = {}
+        self._of_tasks: list[Sample] = []
 
     def start(self) -> None:
-        """Start the threads that repeat `doctor`'s checks."""
+        """Start the threads that repeat `doctor`'s checks, and that look for the problems of running tasks."""
+        threading.Thread(target=self._follow_tasks, name="task-problems", daemon=True).start()
         for name, find, pause_s in (
             ("fabric_fl_job_problems", self._job_problems, _JOBS_S),
             ("fabric_fl_network_problems", self._network_problems, _DOCTOR_S),
@@ -91,6 +99,7 @@ class Measurements:
         yield Sample("fabric_fl_jobs_running", sum(job.is_running for job in participant.jobs))
         yield Sample("fabric_fl_tasks_not_taken", len(participant.not_taken))
         yield from (Sample(name, value) for name, value in self._checked.copy().items())
+        yield from self._of_tasks
         with suppress(OSError):  # `doctor` reports a folder that is gone.
             yield Sample("fabric_fl_disk_free_bytes", shutil.disk_usage(self._disk).free)
         if self._home is not None:
@@ -108,6 +117,28 @@ class Measurements:
                 logger.warning("Problem: %s. %s", finding.problem, finding.remedy)
             self._problems[name], self._checked[name] = problems, len(problems)
             time.sleep(pause_s)
+
+    def _follow_tasks(self) -> None:
+        while True:
+            try:
+                with open_ledger(ConnectionProfile.load(self._profile), patience=0) as ledger:
+                    self.count_task_problems(ledger.tolerant())
+            except (FabricFLError, OSError):  # `fabric_fl_ledger_reachable` reports that.
+                self._evidence = {}  # A restored ledger may have other tasks under the same IDs.
+            time.sleep(_JOBS_S)
+
+    def count_task_problems(self, ledger: FLLedger) -> None:
+        """Read what the running tasks have added since the last call, and count their problems."""
+        heads = list(ledger.records(Head, {"status": RUNNING}))
+        known = self._evidence
+        self._evidence = {head.task: known.get(head.task) or Evidence(ledger, ledger.task(head.task)) for head in heads}
+        for head in heads:
+            self._evidence[head.task].catch_up(ledger, head)
+        self._of_tasks = [
+            Sample("fabric_fl_task_problems", count, {"kind": kind, "task": task})
+            for task, evidence in self._evidence.items()
+            for kind, count in current_by_kind(task_problems(evidence)).items()
+        ]
 
     def _job_problems(self) -> list[Finding]:
         return jobs.problems_in(self._profile) if self._home is None else jobs.problems(self._home, load(self._home))

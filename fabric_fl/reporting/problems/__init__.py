@@ -6,22 +6,41 @@ yields `TaskProblem`s from `Evidence`, and list it in `_FINDERS`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.problems.evidence import Evidence
+from fabric_fl.reporting.problems.examples import many_examples
+from fabric_fl.reporting.problems.measurements import divergence, from_scores, misfit
 from fabric_fl.reporting.problems.overlong import overlong
 from fabric_fl.reporting.problems.problem import KINDS, TaskProblem
 from fabric_fl.reporting.problems.updates import left_out
 
-__all__ = ["KINDS", "Evidence", "TaskProblem", "read_problems", "task_problems"]
+__all__ = ["KINDS", "METRIC_HELP", "Evidence", "TaskProblem", "current_by_kind", "read_problems", "task_problems"]
 
-_FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (left_out, overlong)
+METRIC_HELP = "Current problems of a running task, which `fabric-fl task show` explains."
+
+_FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (
+    left_out,
+    overlong,
+    many_examples,
+    from_scores,
+    misfit,
+    divergence,
+)
 
 
 def task_problems(evidence: Evidence) -> tuple[TaskProblem, ...]:
-    """Return the problems that a task's records show."""
-    return tuple(problem for find in _FINDERS for problem in find(evidence))
+    """Return the problems that a task's records show. If several have the same command, only the last one keeps it."""
+    problems = [problem for find in _FINDERS for problem in find(evidence)]
+    last = {problem.command: problem for problem in problems}
+    return tuple(problem if last[problem.command] is problem else problem.without_command() for problem in problems)
+
+
+def current_by_kind(problems: Iterable[TaskProblem]) -> dict[str, int]:
+    """Return how many of the problems have not ended, for every kind, as /metrics shows them."""
+    kinds = [problem.kind for problem in problems if problem.is_current]
+    return {kind: kinds.count(kind) for kind in KINDS}
 
 
 def read_problems(ledger: FLLedger, task: str) -> tuple[TaskProblem, ...]:

@@ -11,7 +11,7 @@ from functools import cached_property
 from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.reporting.history import RoundMetrics, round_metrics, stored_models
+from fabric_fl.reporting.history import Figures, round_metrics, stored_models
 from fl_chaincode.records import Head, Masking, Merit, Model, Opening, Reveal, Settlement, Task
 
 _FEWEST_ROUNDS, _MOST_ROUNDS, _MOST_SCORES = 4, 20, 2000
@@ -50,10 +50,15 @@ class Evidence:
         self._unsettled: set[int] = set()
 
     @property
-    def measured(self) -> dict[int, RoundMetrics]:
-        """Each validator's metrics in the `recent` rounds, by the model's number."""
-        by_round = round_metrics(self.recent, self.openings)
-        return {settled.j: by_round[settled.round] for settled in self.recent if settled.round in by_round}
+    def newest_metrics(self) -> tuple[int, dict[str, Figures]] | None:
+        """The newest recent model that has a loss: its number, and each validator's metrics by MSP ID; or None."""
+        settled = next((each for each in reversed(self.recent) if each.j in self.losses), None)
+        if settled is None:
+            return None
+        openings = (opening for opening in self.openings if opening.round == settled.round)
+        measured = round_metrics([settled], openings)[settled.round].validators
+        figures = {member: own for member, own in measured.items() if "loss" in own.metrics}
+        return (settled.j, figures) if figures else None
 
     @cached_property
     def successor(self) -> str:

@@ -21,10 +21,11 @@ class TaskProblem:
         members: The organisations concerned: their names in a `Result`, and otherwise their MSP IDs. Empty if the
             ledger does not show who has caused the problem.
         finding: Sentences that say what was measured.
-        advice: Sentences that say what to do. If there is a `command`, the last one introduces it.
+        advice: Sentences that say what the usual causes are, and what to do.
         command: The command line for the next step; "" if there is none.
         occasion: What distinguishes this problem from others of its kind about the same members.
         is_current: False if the problem has ended, as when a member that was left out has returned.
+        next_step: The text that introduces the command, such as "To go back to the best model".
     """
 
     kind: Kind
@@ -34,6 +35,7 @@ class TaskProblem:
     command: str = ""
     occasion: str = ""
     is_current: bool = True
+    next_step: str = ""
 
     @property
     def key(self) -> tuple[str, ...]:
@@ -45,9 +47,24 @@ class TaskProblem:
         """The finding and the advice, without the command."""
         return joined(" ", filter(None, (self.finding, self.advice)))
 
+    def with_advice(self, advice: str) -> TaskProblem:
+        """Return the problem with further sentences of advice."""
+        return replace(self, advice=joined(" ", filter(None, (self.advice, advice))))
+
+    def with_command(self, next_step: str, command: str) -> TaskProblem:
+        """Return the problem with a command for the next step."""
+        return replace(self, next_step=next_step, command=command)
+
+    def without_command(self) -> TaskProblem:
+        """Return the problem without its command, for a user who has already been given it."""
+        return self.with_command("", "")
+
     def with_names(self, names: Mapping[str, str], *, ids: bool = True) -> TaskProblem:
         """Return the problem with organisations' names in its sentences, each followed by its MSP ID if `ids`."""
-        return replace(self, finding=named(self.finding, names, ids=ids), advice=named(self.advice, names, ids=ids))
+        finding, advice, next_step = (
+            named(text, names, ids=ids) for text in (self.finding, self.advice, self.next_step)
+        )
+        return replace(self, finding=finding, advice=advice, next_step=next_step)
 
     def to_json(self) -> dict[str, Any]:
         """Return the problem as commands and the web interface's API write it."""
@@ -56,9 +73,10 @@ class TaskProblem:
             "members": list(self.members),
             "finding": str(self.finding),
             "advice": str(self.advice),
+            "next_step": str(self.next_step),
             "command": self.command,
             "is_current": self.is_current,
         }
 
     def __str__(self) -> str:
-        return f"{self.text} `{self.command}`" if self.command else f"{self.text}"
+        return f"{self.text} {self.next_step}: `{self.command}`" if self.command else f"{self.text}"

@@ -9,6 +9,7 @@ from fabric_fl.analyses.presentation import Headline
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.reporting.left_out import left_out_notes
 from fabric_fl.reporting.model_quality import baseline_metrics, terms_of
+from fabric_fl.reporting.problems import TaskProblem
 from fabric_fl.reporting.revoked import RevokedData, revoked_data
 from fabric_fl.tabular.benefit.creation import why_no_benefit
 from fabric_fl.tasks.taskgroup import Question
@@ -17,6 +18,7 @@ from fabric_fl.web.charts.line_charts import Plot, contribution_plot, plots
 from fabric_fl.web.queries.findings import Findings, recent_findings
 from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.pay import Share
+from fabric_fl.web.queries.problems import problems_of
 from fabric_fl.web.queries.questions import QuestionLine
 from fabric_fl.web.queries.records import require_record
 from fabric_fl.web.queries.settlement_cache import until_next_settlement
@@ -123,6 +125,8 @@ class TrainingPage(Page):
     """What this organisation found when it compared the common model with its own; "" if it has not."""
     revoked: tuple[RevokedData, ...]
     """Data from which the model has learnt, and whose use has since been revoked."""
+    problems: tuple[TaskProblem, ...]
+    """What has gone wrong, with the next steps."""
     plots: tuple[Plot, ...]
     """Each metric over the rounds, the main one first."""
     earnings: Earnings
@@ -147,6 +151,7 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
     reading, ledger, task = view.snapshot, view.ledger, question.current
     it = queries.task_report(reading, view.caller, task.id, limit=rounds_shown(task), with_curves=with_curves)
     result, results = queries.task_outcome(reading, it.task), view.results.of(reading, question)
+    problems = problems_of(reading, task.id)
     return TrainingPage(
         question=view.line(question),
         it=it,
@@ -156,8 +161,9 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
         notes=tuple(filter(None, (results.problem, "" if results.benefit else why_no_benefit(ledger, task)))),
         compared=view.results.compared(task.id),
         revoked=revoked_data(ledger, task.id),
+        problems=problems,
         plots=_metric_plots(reading, task.id),
-        earnings=earnings(reading, task, queries.pay(reading, task.id, limit=1)),
+        earnings=earnings(reading, task, queries.pay(reading, task.id, limit=1), problems),
         checks=checks(task.id, it.rounds),
         steps=tuple(step for step in queries.steps(reading, view.caller) if step.task == task.id),
         usage=usage(ledger, task),
@@ -166,8 +172,11 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
     )
 
 
-def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
-    """Return each organisation's contribution to a task and its payment, with a chart and warnings about updates."""
+def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay, problems: Sequence[TaskProblem] = ()) -> Earnings:
+    """Return each organisation's contribution to a task and its payment, with a chart and warnings about updates.
+
+    An excluded update gets no warning if it is among the `problems`, which the page shows, too.
+    """
     scored = queries.recent_contributions(snapshot, task.id)
     values = {msp_id: total.contribution for msp_id, total in scored.totals.items()}
     rows = sorted(
@@ -176,7 +185,8 @@ def earnings(snapshot: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
     )
     paid = sum(share.paid for share in pay.shares)
     plot, findings = _contribution_plot(snapshot, task.id), recent_findings(snapshot, task.id)
-    left_out = left_out_notes({share.msp_id: share for share in pay.shares})
+    explained = {member for problem in problems if problem.kind == "left-out" for member in problem.members}
+    left_out = left_out_notes({each.msp_id: each for each in pay.shares if each.missed or each.msp_id not in explained})
     return Earnings(pay, tuple(rows), paid, scored.unscored, plot, findings, left_out)
 
 

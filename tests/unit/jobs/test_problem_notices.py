@@ -1,42 +1,16 @@
 """Jobs and results name a member's mistake once, with the next step."""
 
 import pickle
+from concurrent.futures import ThreadPoolExecutor
 
-import numpy as np
 import pytest
+from mistaken_members import create, evaluate, fit, initial, records, renumbered, reversing_in, train
 from network_in_memory import NAMES, network_in_memory
 
-import fabric_fl as fl
 from fabric_fl.jobs.problem_notices import ProblemWatches
+from fabric_fl.reporting.problems import evidence, read_problems
 
-CLASSES = 6
-
-
-def records(seed, count=200):
-    random = np.random.default_rng(seed)
-    y = random.integers(CLASSES, size=count)
-    return 3.5 * np.eye(12)[y] + random.normal(size=(count, 12)), y
-
-
-def initial():
-    return [np.random.default_rng(5).normal(0, 0.1, (12, CLASSES)).astype("float32")]
-
-
-def log_probabilities(weights, x):
-    z = x @ weights
-    return z - np.logaddexp.reduce(z, axis=1, keepdims=True)
-
-
-def fit(model, job):
-    (x, y), weights = job.data, model[0]
-    for _ in range(8):
-        weights = weights - 0.5 * x.T @ (np.exp(log_probabilities(weights, x)) - np.eye(CLASSES)[y]) / len(y)
-    return [weights.astype("float32")]
-
-
-def evaluate(model, data):
-    z, y = log_probabilities(model[0], data[0]), data[1]
-    return {"loss": float(-z[np.arange(len(y)), y].mean()), "accuracy": float(np.mean(z.argmax(1) == y))}
+MASKED = {"masking": {"groups": 1}}
 
 
 @pytest.fixture
@@ -48,16 +22,6 @@ def said():
 def network(tmp_path, said):
     with network_in_memory(tmp_path, said) as started:
         yield started
-
-
-def create(network, **fields):
-    network["North"].create_task("t", fl.weights_of(initial()), **{"rounds": 4, "min_updates": 3} | fields)
-
-
-def train(network, task="t", *, east=None, east_fit=fit, **options):
-    data = {name: records(seed) for seed, name in enumerate(NAMES)} | ({"East": east} if east else {})
-    fits = {"North": fit, "South": fit, "East": east_fit}
-    return network.train(task, data, holdout=0.25, model=initial, fit=fits, evaluate=evaluate, **options)
 
 
 def as_separate_jobs(network):
@@ -107,3 +71,115 @@ def test_a_simulation_reports_a_member_once_each_time_that_it_is_left_out_anew(n
     assert len(about(said, "left out")) == 2
     assert not problem.is_current
     assert str(problem).endswith("Round 5 used its update again.")
+
+
+def kinds(problems):
+    return [(problem.kind, *problem.members) for problem in problems]
+
+
+@pytest.mark.parametrize("fields", [{}, MASKED], ids=["plain", "masked"])
+def test_honest_members_with_equal_data_have_no_problem(network, said, fields):
+    create(network, **fields)
+
+    assert train(network).problems == ()
+    assert not about(said, "usual causes")
+
+
+def test_under_masks_every_job_names_a_member_with_other_labels_while_the_task_runs(network):
+    said, by_third_model = as_separate_jobs(network), []
+    create(network, rounds=5, **MASKED)
+
+    def noting(model, job):
+        if job.round == 4:
+            by_third_model.extend(said["East"])
+        return fit(model, job)
+
+    [problem] = train(network, east=renumbered(), east_fit=noting).problems
+
+    assert [len(about(notices, "far worse on the held-out records of East")) for notices in said.values()] == [1] * 3
+    assert about(by_third_model, "t, about your organisation: Model ")
+    assert (problem.kind, problem.command) == ("misfit", "fabric-fl task next t t-2 --best")
+    assert "Keep the same members" in str(problem)
+
+
+def test_a_member_with_two_problems_gets_one_command(network, said):
+    create(network)
+
+    result = train(network, east=renumbered())
+
+    assert kinds(result.problems) == [("harmful", "East"), ("misfit", "East")]
+    assert [problem.command for problem in result.problems] == [
+        "",
+        "fabric-fl task next t t-2 --best --without Org3MSP",
+    ]
+    assert [len(about(said, words)) for words in ("count as harmful", "far worse", "task next")] == [1, 1, 1]
+
+
+def test_a_loop_over_rounds_hears_of_the_last_round_although_it_does_not_validate(network):
+    said = as_separate_jobs(network)
+    create(network, validators=["North", "South"], **MASKED)
+
+    def other(seed):
+        options = {"model": initial, "fit": fit, "evaluate": evaluate}
+        network[NAMES[seed]].train("t", records(seed), holdout=0.25, **options)
+
+    with ThreadPoolExecutor(2) as pool:
+        others, model = [pool.submit(other, seed) for seed in (0, 1)], initial()
+        for job in network["East"].rounds("t", model, records(2)):
+            [model[0][...]] = reversing_in(4)(model, job)
+        for future in others:
+            future.result()
+
+    for notices in said.values():
+        assert len(about(notices, "The task diverges: the loss of model 4 is")) == 1
+        assert about(notices, "Model 3 was the best")
+        assert "the result holds its last model, number 4. `me.best('t')` fetches" in notices[-1]
+    assert network["East"].best("t").number == 3
+
+
+@pytest.mark.parametrize(
+    ("fields", "words"),
+    [
+        ({}, "Its update has 60% of the weight in the model. That is"),  # 450 of 750
+        (MASKED, "has 98% of the weight in the model. Under masks, a single member's weight has no limit"),
+    ],
+)
+def test_a_member_that_claims_far_more_examples_is_named_with_its_weight(network, said, fields, words):
+    create(network, rounds=2, **fields)
+
+    [problem] = train(network, holdout=None, examples={"North": 150, "South": 150, "East": 15_000}).problems
+
+    assert problem.finding.startswith("East claims 15,000 examples, and the median is 150.")
+    assert len(about(said, words)) == 1
+
+
+def test_missing_scores_are_reported_to_the_member_without_a_holdout(network):
+    said = as_separate_jobs(network)
+    create(network)
+    data = {name: records(seed) for seed, name in enumerate(NAMES)}
+    holdout = {"North": records(7), "South": records(8)}
+
+    result = network.train("t", data, holdout=holdout, model=initial, fit=fit, evaluate=evaluate)
+
+    assert kinds(result.problems) == [("scores-missing", "East")]
+    assert len(about(said["East"], "t, about your organisation: East gave no scores")) == 1
+
+
+def test_a_long_task_is_judged_by_its_recent_rounds_and_by_all_losses(network, said, monkeypatch):
+    monkeypatch.setattr(evidence, "_MOST_ROUNDS", 4)
+    create(network, rounds=7)
+    result = train(network, east=renumbered())
+    ledger = network["North"].ledger
+    followed = evidence.Evidence(ledger, ledger.task("t"))
+    followed.catch_up(ledger, ledger.head("t"))
+
+    assert [each.j for each in followed.recent] == [4, 5, 6, 7]
+    assert {each.round for each in followed.openings} == {4, 5, 6, 7}
+    assert followed.losses == {row["model"]: row["loss"] for row in result.history}
+    assert not followed.catch_up(ledger, ledger.head("t"))
+    assert "in 4 of 4 scored rounds" in result.problems[0].finding
+    assert result.problems[0].finding.endswith("Only the last 4 rounds were counted.")
+    names = {me.msp_id: name for name, me in network.items()}
+    read = [str(problem.with_names(names, ids=False)) for problem in read_problems(ledger, "t")]
+    assert read == [str(problem) for problem in result.problems]
+    assert len(about(said, "count as harmful")) == 1

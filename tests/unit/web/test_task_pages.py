@@ -275,7 +275,7 @@ def test_task_page_begins_with_its_result(hospitals):
 
     assert "Predicts death from age, sex, systolic pressure and diabetes." in text
     assert "The model is right for 86 in 100 records; always saying “no” is right for 71." in text
-    assert "On the records of Lakeview Medical Centre , the newest model is worse than the first." in text
+    assert "Model 40 is far worse on the held-out records of Lakeview Medical Centre" in text
     assert text.index("right for 86") < text.index("fabric-fl models predict heart") < text.index("Round 39")
 
 

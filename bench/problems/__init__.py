@@ -1,0 +1,1 @@
+"""Measure how often a task's problems name a member with a mistake, and how often an honest one."""

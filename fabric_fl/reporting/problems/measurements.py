@@ -1,0 +1,150 @@
+"""Problems that show in what the validators measured on their held-out records."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from statistics import median_high
+
+from fabric_fl._command_text import command_line
+from fabric_fl.aggregation.millionths import is_capped
+from fabric_fl.aggregation.rule_table import robust_rule
+from fabric_fl.ledger.display_names import all_of, called
+from fabric_fl.reporting.best_model import best_of, has_diverged
+from fabric_fl.reporting.history import Figures
+from fabric_fl.reporting.problems.evidence import Evidence
+from fabric_fl.reporting.problems.problem import TaskProblem
+from fabric_fl.reporting.score_findings import score_findings
+
+# `make bench-problems` shows how often these limits miss a mistake, and how often they name an honest member.
+_FAR_WORSE = 1.3
+"""A member is named only if its loss is at least this many times that of every member that is not named."""
+_STANDARD_ERRORS = 2.5
+"""The loss must also be this many standard errors above the others' median, since few records give a noisy loss."""
+_CLASSIFIER_SPREAD, _OTHER_SPREAD = 0.7, 1.5
+"""The least standard deviation of a single record's loss that is assumed, as a multiple of the mean loss."""
+_ONE_RECORD = 10
+"""About the most that one record, which a classifier gets wrong with confidence, adds to the total loss."""
+_FEWEST_HELD_OUT = 10
+_TINY = 1e-30
+
+
+def misfit(evidence: Evidence) -> Iterator[TaskProblem]:
+    """Yield a problem for each member of a minority on whose records the newest measured model is far worse.
+
+    It needs only the metrics that validators publish anyway, so it works under masks. Losses are compared by their
+    ratio, which has no meaning if one is negative.
+    """
+    measured = evidence.newest_metrics
+    if measured is None or has_diverged(evidence.losses):  # A ruined model's losses differ at random.
+        return
+    number, figures = measured
+    ranked = sorted(figures, key=lambda member: -figures[member].metrics["loss"])
+    if figures[ranked[-1]].metrics["loss"] < 0:
+        return
+    for count in range((len(ranked) - 1) // 2, 0, -1):
+        others = {member: figures[member] for member in ranked[count:]}
+        if named := [member for member in ranked[:count] if _is_far_worse(evidence, member, figures[member], others)]:
+            for member in named:
+                finding = f"Model {number} is far worse on the held-out records of " + called(member)
+                advice = (
+                    "The usual causes are columns in another order, other scales or units, and labels that are wrong "
+                    "or numbered differently. Unusual data can look the same."
+                )
+                comparison = _comparison(figures[member], others)
+                yield _with_step_back(evidence, TaskProblem("misfit", (member,), finding + comparison, advice))
+            return
+
+
+def _is_far_worse(evidence: Evidence, member: str, own: Figures, others: Mapping[str, Figures]) -> bool:
+    """Return whether a member's loss is above the others' by a clear factor, and by more than chance explains."""
+    loss, losses = own.metrics["loss"], [max(_TINY, each.metrics["loss"]) for each in others.values()]
+    if loss < _FAR_WORSE * max(losses):
+        return False
+    usual, count = median_high(losses), _held_out(evidence, member, own)
+    # The better a model is, the more of its loss comes from a few records. A classifier's loss has a natural unit.
+    if "accuracy" in own.metrics:
+        if count * (loss - usual) <= _ONE_RECORD:
+            return False
+        spread = max(_CLASSIFIER_SPREAD, math.sqrt(2 / (loss + usual)))
+    else:
+        first = evidence.losses[min(evidence.losses)]
+        spread = _OTHER_SPREAD * math.sqrt(max(1, 2 * first / (loss + usual)))
+    theirs = sum(_held_out(evidence, other, figures) for other, figures in others.items())
+    error = spread * math.sqrt(1 / count + 1 / theirs)
+    return math.log(loss / usual) > _STANDARD_ERRORS * error
+
+
+def _held_out(evidence: Evidence, member: str, figures: Figures) -> float:
+    """Return a validator's number of held-out records. If that is not published, assume that it holds out a fifth."""
+    if figures.examples is not None:
+        return max(1, figures.examples)  # The contract accepts any number.
+    return max(_FEWEST_HELD_OUT, evidence.examples.get(member, 0) / 4)
+
+
+def _comparison(own: Figures, others: Mapping[str, Figures]) -> str:
+    """Return the end of a sentence with the member's loss and accuracy, and the range of the others'."""
+
+    def span(name: str, form: str) -> str:
+        values = [each.metrics[name] for each in others.values()]
+        return " to ".join(dict.fromkeys(format(value, form) for value in (min(values), max(values))))
+
+    text = f": its loss is {_loss_text(own.metrics['loss'])} there, and {span('loss', '.3g')} on the others'."
+    if not all(0 <= each.metrics.get("accuracy", -1) <= 1 for each in (own, *others.values())):
+        return text
+    about = "about " if own.examples is None else ""  # Masked tasks publish a rounded accuracy, and no count.
+    return f"{text} Its accuracy is {about}{own.metrics['accuracy']:.0%}, against {span('accuracy', '.0%')}."
+
+
+def from_scores(evidence: Evidence) -> Iterator[TaskProblem]:
+    """Yield a problem for each member or masking group whose updates count as harmful, and for missing scores."""
+    if not evidence.recent:
+        return
+    findings = score_findings(evidence.task, evidence.recent, evidence.openings, evidence.accounts)
+    window = f" Only the last {len(evidence.recent)} rounds were counted." if evidence.accounts else ""
+    for sentences in dict.fromkeys(findings.harmful.values()):
+        members = tuple(member for member, own in findings.harmful.items() if own == sentences)
+        yield _with_step_back(evidence, TaskProblem("harmful", members, sentences + window))
+    if findings.missing is not None:
+        silent = tuple(each for each in evidence.task.validators if each not in evidence.recent[-1].scorers)
+        yield TaskProblem("scores-missing", silent, findings.missing)
+
+
+def divergence(evidence: Evidence) -> Iterator[TaskProblem]:
+    """Yield a problem if the newest measured model is far worse than an earlier one."""
+    losses, best = evidence.losses, best_of(evidence.losses)
+    if best is None or not has_diverged(losses):
+        return
+    newest = max(losses)
+    finding = f"The task diverges: the loss of model {newest} is {_loss_text(losses[newest])}."
+    advice = "The usual causes are a learning rate that is too high, or data in other units, at one member or at all."
+    if is_capped(best.value):
+        yield TaskProblem("diverges", (), f"{finding} No earlier model was usable.", advice)
+        return
+    finding += f" Model {best.number} was the best, with {best.value:.3g}."
+    problem = TaskProblem("diverges", (), finding, advice, occasion=f"after model {best.number}")
+    yield problem.with_command("To go back to the best model once that is corrected", _next_command(evidence))
+
+
+def _with_step_back(evidence: Evidence, problem: TaskProblem) -> TaskProblem:
+    """Add to a problem how to correct its members' data, and the command that continues from the best model."""
+    task, members = evidence.task, problem.members
+    correct = all_of(members) + " can check the data, correct any mistake, and start the job again."
+    if task.masking is not None:
+        # Two sums from the same model, with and without a member, differ by just its update.
+        step = " Keep the same members, because continuing without one can expose its masked update. To go back to "
+        return problem.with_command(correct + step + "the best model after the correction", _next_command(evidence))
+    least = robust_rule(task.aggregation.to_json()).least
+    if len(set(task.trainers).difference(members)) < least or not set(task.validators).difference(members):
+        return problem.with_advice(correct)
+    step = " If there is a mistake and it stays, continue from the best model without " + all_of(members)
+    return problem.with_command(correct + step, _next_command(evidence, *members))
+
+
+def _next_command(evidence: Evidence, *without: str) -> str:
+    options = [word for member in without for word in ("--without", member)]
+    return command_line("task", "next", evidence.task.id, evidence.successor, "--best", *options)
+
+
+def _loss_text(loss: float) -> str:
+    return "not finite, or too large to record" if is_capped(loss) else f"{loss:.3g}"

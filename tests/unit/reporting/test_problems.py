@@ -1,0 +1,104 @@
+"""The limits at which metrics and numbers of examples count as a problem, on records that are written by hand."""
+
+import numpy as np
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from bench.pay import public_tables
+from bench.problems.__main__ import EQUAL, on_divided_table
+from bench.problems.simulation import Measured, Run, problems_by_round
+from fabric_fl.aggregation.millionths import encode_metrics
+
+
+def problems_after(*rounds, held_out=200, accuracy=None, examples=None, is_masked=False):
+    """Return the problems after rounds in which the members measured these losses."""
+    count, more = len(rounds[0]), {} if accuracy is None else {"accuracy": accuracy}
+    scores = np.full((count, 2, count), 1000)
+    measured = [Measured([encode_metrics({"loss": loss} | more) for loss in losses], scores) for losses in rounds]
+    run = Run(examples or [4 * held_out] * count, [held_out] * count, measured)
+    return list(problems_by_round(run, is_masked=is_masked))[-1]
+
+
+def named(problems, kind="misfit"):
+    return sorted(int(member[3:5]) for problem in problems if problem.kind == kind for member in problem.members)
+
+
+@pytest.mark.parametrize("is_masked", [False, True])
+@pytest.mark.parametrize(
+    ("losses", "held_out", "members"),
+    [
+        ([1, 1, 2], 200, [3]),  # ln 2 = 0.69, and 2.5 * 1.5 * √(1/200 + 1/400) = 0.32
+        ([1, 1, 2], 20, []),  # With a tenth of the records, that limit is 1.03.
+        ([1, 1, 3], 20, [3]),
+        ([1, 1, 1.25], 20_000, []),  # It is certain, but not far worse.
+        ([1, 1.8, 2], 200, []),  # It is not alone.
+        ([1, 1, 1, 3, 3.2], 200, [4, 5]),
+        ([1, 1, 3, 3], 200, []),  # Neither half is a minority.
+        ([1, 9], 200, []),
+        ([-2, -2, 5], 200, []),
+        ([0, 0, 0], 200, []),
+        ([0, 0, 1], 200, [3]),
+        ([1, 1, float("nan")], 200, [3]),
+    ],
+)
+def test_a_minority_is_named_if_its_loss_is_far_higher_and_chance_cannot_explain_it(
+    losses, held_out, members, is_masked
+):
+    assert named(problems_after(losses, held_out=held_out, is_masked=is_masked)) == members
+
+
+@pytest.mark.parametrize("unit", [1e-9, 1, 1e9])
+def test_the_unit_of_a_regressions_loss_does_not_matter(unit):
+    assert named(problems_after([unit, unit, 2 * unit])) == [3]
+    assert named(problems_after([unit, unit, 2 * unit], held_out=20)) == []
+
+
+def test_one_wrong_record_of_a_nearly_perfect_classifier_names_nobody():
+    assert named(problems_after([0.01, 0.01, 0.06], held_out=100, accuracy=0.99)) == []
+    assert named(problems_after([1, 1, 1], [0.01, 0.01, 0.06], held_out=100)) == []
+
+
+def test_a_member_that_has_corrected_its_data_is_no_longer_named():
+    assert problems_after([1, 1, 3], [1, 1, 1]) == ()
+
+
+def test_a_ruined_model_is_blamed_on_nobodys_records():
+    [problem] = problems_after([2, 2, 2], [1, 1, 1], [10, 10, 90])
+
+    assert problem.finding == "The task diverges: the loss of model 3 is 10. Model 2 was the best, with 1."
+    assert (problem.members, problem.command) == ((), "fabric-fl task next task task-2 --best")
+
+
+def test_a_task_without_any_usable_model_offers_no_way_back():
+    [problem] = problems_after([float("inf")] * 3)
+
+    assert problem.finding.endswith("No earlier model was usable.")
+    assert problem.command == ""
+
+
+@pytest.mark.parametrize(("examples", "members"), [([50, 100, 1000], []), ([50, 100, 1001], [3]), ([1, 900, 900], [])])
+def test_a_member_is_named_from_over_ten_times_the_median_number_of_examples(examples, members):
+    assert named(problems_after([1, 1, 1], examples=examples), "many-examples") == members
+
+
+_ANY = st.integers(-(2**53) + 1, 2**53 - 1) | st.integers(-2, 2)
+
+
+@settings(max_examples=150, deadline=None)
+@given(st.dictionaries(st.sampled_from(["loss", "loss.digits", "accuracy"]), _ANY), _ANY, _ANY, st.integers(1, 3))
+def test_no_figures_that_validators_publish_can_stop_the_others_jobs(metrics, count, score, liars):
+    scores = np.full((3, 2, 3), 1000)
+    scores[:liars] = score
+    measured = Measured([metrics] * liars + [{"loss": 500_000}] * (3 - liars), scores)
+
+    for problems in problems_by_round(Run([80] * 3, [count, 20, 20], [measured] * 2), is_masked=False):
+        assert all(str(problem) for problem in problems)
+
+
+def test_the_benchmark_finds_recoded_labels_in_a_real_table_and_names_no_honest_member():
+    [table] = [table for table in public_tables.TABLES if table.name == "HI"]
+    trials = list(on_divided_table(table, members=3, size=500, tasks=2))
+
+    assert [trial.has_notice for trial in trials if trial.case == "labels recoded"] == [True] * 4
+    assert [trial.has_notice for trial in trials if trial.case == EQUAL] == [False] * 4

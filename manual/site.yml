@@ -56,6 +56,7 @@ nav:
           - own-kinds.md
           - api.md
           - Task files: tasks.md
+          - mistakes.md
           - guard.md
           - Coming from Flower: flower.md
       - Contributions and tokens:

@@ -28,7 +28,7 @@ def many_examples(evidence: Evidence) -> Iterator[TaskProblem]:
         )
         advice = "That is right if it has so many. Otherwise "
         if task.masking is None:
-            advice += "it can correct the number, and start its job again."
+            advice += "it can correct the number and, while the task runs, restart its job."
         else:
             finding += " Under masks, a single member's weight has no limit."
             advice += (

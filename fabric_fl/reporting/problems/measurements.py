@@ -129,7 +129,7 @@ def divergence(evidence: Evidence) -> Iterator[TaskProblem]:
 def _with_step_back(evidence: Evidence, problem: TaskProblem) -> TaskProblem:
     """Add to a problem how to correct its members' data, and the command that continues from the best model."""
     task, members = evidence.task, problem.members
-    correct = all_of(members) + " can check the data, correct any mistake, and start the job again."
+    correct = all_of(members) + " can check the data and, while the task runs, restart the job with a correction."
     if task.masking is not None:
         # Two sums from the same model, with and without a member, differ by just its update.
         step = " Keep the same members, because continuing without one can expose its masked update. To go back to "

@@ -18,13 +18,23 @@ from threadpoolctl import threadpool_limits
 from bench import sites
 from bench.pay import public_tables
 from bench.pay.data import Dataset, Examples, skewed_equally
+from bench.pay.public_tables import Table
 from bench.problems.simulation import MISTAKES, Run, problems_by_round, train
 
 PAGE = Path(__file__).parents[2] / "docs" / "mistakes.md"
 SEED = 314_159  # The limits were chosen with another seed.
 MEMBERS, SIZES = (3, 5, 10), (500, 100)
-TASKS = 10
+TABLES = (
+    *public_tables.TABLES,
+    Table("modeldata", "credit_data", "Status", "Marital"),
+    Table("openintro", "email", "spam", "number", dropped=("time",)),
+    Table("Ecdat", "Computers", "price", "premium", is_regression=True, is_logged=True),
+    Table("AER", "CPS1988", "wage", "region", is_regression=True, is_logged=True),
+)
+"""The last four had no part in choosing the limits."""
+TASKS = 8
 """The number of tasks for each data set, number of members, size and case."""
+REAL_TASKS = 20
 KNOWN_IN_ROUND_4, HONEST_ROUNDS = 3, 12
 """A round's metrics are published with the next round's model."""
 EQUAL, LOSS_ONLY, SKEWED = "equal data", "equal data, classifiers without `accuracy`", "skewed labels"
@@ -51,7 +61,7 @@ def main() -> None:
             real = [trial for name in sites.names(heart) for trial in at_real_sites(name, heart)]
         except FileNotFoundError as error:
             parser.error(str(error))
-        cells = product(public_tables.TABLES, MEMBERS, SIZES)
+        cells = product(TABLES, MEMBERS, SIZES)
         divided = [trial for cell in cells for trial in on_divided_table(*cell)]
     text = "\n\n".join(tables(divided, real))
     PAGE.write_text(re.sub(r"(?s)(?<=<!-- problems -->\n).*(?=<!-- /problems -->)", text + "\n", PAGE.read_text()))
@@ -59,10 +69,10 @@ def main() -> None:
     print(f"{time.process_time():.0f} s of processor time", file=sys.stderr)
 
 
-def on_divided_table(table: public_tables.Table, members: int, size: int, tasks: int = TASKS) -> Iterator[Trial]:
+def on_divided_table(table: Table, members: int, size: int, tasks: int = TASKS) -> Iterator[Trial]:
     """Yield the trials of all cases in which each member gets up to `size` random records of a public table."""
     data = public_tables.load(table)[0]
-    random = np.random.default_rng([SEED, public_tables.TABLES.index(table), members, size])
+    random = np.random.default_rng([SEED, TABLES.index(table), members, size])
     for case in (*MISTAKES, EQUAL, SKEWED):
         divisions = [_divide(data, case, members, size, random) for _ in range(tasks)]
         for run in train(data, divisions, KNOWN_IN_ROUND_4 if case in MISTAKES else HONEST_ROUNDS, random):
@@ -75,7 +85,7 @@ def at_real_sites(name: str, heart: Path | None) -> Iterator[Trial]:
     """Yield the trials of honest hospitals, which differ in the first weights and in the records that are held out."""
     parts, random = list(sites.sites(name, heart).values()), np.random.default_rng(SEED)
     data = Dataset("binary", *parts[0], parts[0].y)  # Only its kind and its shapes are used.
-    divisions = [[part.take(random.permutation(len(part.y))) for part in parts] for _ in range(2 * TASKS)]
+    divisions = [[part.take(random.permutation(len(part.y))) for part in parts] for _ in range(REAL_TASKS)]
     for run in train(data, divisions, HONEST_ROUNDS, random):
         yield from _trials(run, "real sites", name, 0)
 
@@ -114,9 +124,14 @@ def tables(divided: Sequence[Trial], real: Sequence[Trial]) -> Iterator[str]:
             for size, case in product(SIZES, cases)
         ]
         yield _table([heading, "records each", *by_members], rows)
-    names = [table.name for table in public_tables.TABLES]
-    rows = [[name, *(_shares(divided, case=case, size=SIZES[0], data=name) for case in MISTAKES)] for name in names]
-    yield _table([f"by table, {SIZES[0]} records each", *MISTAKES], rows)
+    shown = (*MISTAKES, EQUAL)
+    rows = [
+        [table.name + " (regression)" * table.is_regression]
+        + [_shares(divided, case=case, size=SIZES[0], data=table.name) for case in shown]
+        for table in TABLES
+    ]
+    rows.append(["**all**", *(_shares(divided, case=case, size=SIZES[0]) for case in shown)])
+    yield _table([f"by table, {SIZES[0]} records each", *MISTAKES, f"honest, {EQUAL}"], rows)
     hospitals = {trial.data: trial.members for trial in real}
     rows = [[name, str(members), _shares(real, data=name)] for name, members in hospitals.items()]
     yield _table(["honest, real hospitals", "members", "with a notice"], rows)

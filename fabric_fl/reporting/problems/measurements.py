@@ -17,8 +17,11 @@ from fabric_fl.reporting.problems.problem import TaskProblem
 from fabric_fl.reporting.score_findings import score_findings
 
 # `make bench-problems` shows how often these limits miss a mistake, and how often they name an honest member.
-_FAR_WORSE = 1.3
-"""A member is named only if its loss is at least this many times that of every member that is not named."""
+_CLASSIFIER_FACTOR, _OTHER_FACTOR = 1.3, 2
+"""A member is named only if its loss is this many times the highest of the others'.
+
+A classifier is a model that reports `accuracy`. Other losses, such as squared errors, depend more on single outliers.
+"""
 _STANDARD_ERRORS = 2.5
 """The loss must also be this many standard errors above the others' median, since few records give a noisy loss."""
 _CLASSIFIER_SPREAD, _OTHER_SPREAD = 0.7, 1.5
@@ -49,7 +52,7 @@ def misfit(evidence: Evidence) -> Iterator[TaskProblem]:
                 finding = f"Model {number} is far worse on the held-out records of " + called(member)
                 advice = (
                     "The usual causes are columns in another order, other scales or units, and labels that are wrong "
-                    "or numbered differently. Unusual data can look the same."
+                    "or numbered differently. Unusual data, or a few outliers, can look the same."
                 )
                 comparison = _comparison(figures[member], others)
                 yield _with_step_back(evidence, TaskProblem("misfit", (member,), finding + comparison, advice))
@@ -59,11 +62,12 @@ def misfit(evidence: Evidence) -> Iterator[TaskProblem]:
 def _is_far_worse(evidence: Evidence, member: str, own: Figures, others: Mapping[str, Figures]) -> bool:
     """Return whether a member's loss is above the others' by a clear factor, and by more than chance explains."""
     loss, losses = own.metrics["loss"], [max(_TINY, each.metrics["loss"]) for each in others.values()]
-    if loss < _FAR_WORSE * max(losses):
+    is_classifier = "accuracy" in own.metrics
+    if loss < (_CLASSIFIER_FACTOR if is_classifier else _OTHER_FACTOR) * max(losses):
         return False
     usual, count = median_high(losses), _held_out(evidence, member, own)
     # The better a model is, the more of its loss comes from a few records. A classifier's loss has a natural unit.
-    if "accuracy" in own.metrics:
+    if is_classifier:
         if count * (loss - usual) <= _ONE_RECORD:
             return False
         spread = max(_CLASSIFIER_SPREAD, math.sqrt(2 / (loss + usual)))

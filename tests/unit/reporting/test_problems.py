@@ -5,8 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bench.pay import public_tables
-from bench.problems.__main__ import EQUAL, on_divided_table
+from bench.problems.__main__ import EQUAL, TABLES, on_divided_table
 from bench.problems.simulation import Measured, Run, problems_by_round
 from fabric_fl.aggregation.millionths import encode_metrics
 
@@ -31,8 +30,8 @@ def named(problems, kind="misfit"):
         ([1, 1, 2], 200, [3]),  # ln 2 = 0.69, and 2.5 * 1.5 * √(1/200 + 1/400) = 0.32
         ([1, 1, 2], 20, []),  # With a tenth of the records, that limit is 1.03.
         ([1, 1, 3], 20, [3]),
-        ([1, 1, 1.25], 20_000, []),  # It is certain, but not far worse.
-        ([1, 1.8, 2], 200, []),  # It is not alone.
+        ([1, 1, 1.9], 20_000, []),  # It is certain, but not far worse.
+        ([1, 1.8, 3], 200, []),  # It is not alone.
         ([1, 1, 1, 3, 3.2], 200, [4, 5]),
         ([1, 1, 3, 3], 200, []),  # Neither half is a minority.
         ([1, 9], 200, []),
@@ -52,6 +51,11 @@ def test_a_minority_is_named_if_its_loss_is_far_higher_and_chance_cannot_explain
 def test_the_unit_of_a_regressions_loss_does_not_matter(unit):
     assert named(problems_after([unit, unit, 2 * unit])) == [3]
     assert named(problems_after([unit, unit, 2 * unit], held_out=20)) == []
+
+
+def test_a_classifier_is_named_from_a_smaller_factor_than_a_regression():
+    assert named(problems_after([1, 1, 1.3], held_out=2000, accuracy=0.5)) == [3]
+    assert named(problems_after([1, 1, 1.29], held_out=2000, accuracy=0.5)) == []
 
 
 def test_one_wrong_record_of_a_nearly_perfect_classifier_names_nobody():
@@ -97,7 +101,7 @@ def test_no_figures_that_validators_publish_can_stop_the_others_jobs(metrics, co
 
 
 def test_the_benchmark_finds_recoded_labels_in_a_real_table_and_names_no_honest_member():
-    [table] = [table for table in public_tables.TABLES if table.name == "HI"]
+    [table] = [table for table in TABLES if table.name == "HI"]
     trials = list(on_divided_table(table, members=3, size=500, tasks=2))
 
     assert [trial.has_notice for trial in trials if trial.case == "labels recoded"] == [True] * 4

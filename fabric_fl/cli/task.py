@@ -496,7 +496,7 @@ def _summary_lines(
         yield ("Problem: " if problem.is_current else "Earlier problem: ") + problem.text
         if problem.command:
             yield problem.next_step + ":"
-            yield _COMMAND + runnable(problem.command).removeprefix(_COMMAND.lstrip())
+            yield _command_row(problem.command)
     yield ""
     yield from sentences(task.to_json(), readers=False)
     yield ""

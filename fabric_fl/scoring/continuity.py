@@ -19,7 +19,7 @@ a member is not blamed for being copied. `bench/pay/idling.py` measures what the
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from itertools import compress
 from statistics import median_high
 from typing import TYPE_CHECKING
@@ -44,9 +44,6 @@ _CLOSE = 0.5
 
 _CHANCE, _MIN_CHANCE = 2.5, 0.1
 """Noise in n weights has cosines of about 1 / √n. Up to `_CHANCE` times that, or `_MIN_CHANCE`, counts as chance."""
-
-_OVERLONG = 3
-"""An update that is this many times as long as the median one can have ruined the model."""
 
 _ROUNDING = 1e-3
 """What remains of an update without the model's last change is a rounding error, if it is this much shorter."""
@@ -73,9 +70,11 @@ class Continuity:
         self._latest: dict[str, Float64] = {}
         self._change: Float64 | None = None
         self._overlong: frozenset[str] = frozenset()
-        self._round: tuple[str, str, Mapping[str, Float64], Float64] | None = None
+        self._round: tuple[str, str, Mapping[str, Float64], Float64, frozenset[str]] | None = None
 
-    def unrelated(self, base: str, result: str, updates: Mapping[str, Float64], change: Float64) -> tuple[str, ...]:
+    def unrelated(
+        self, base: str, result: str, updates: Mapping[str, Float64], change: Float64, overlong: Iterable[str] = ()
+    ) -> tuple[str, ...]:
         """Return the members whose updates in a round are unrelated to their latest earlier ones.
 
         Args:
@@ -83,9 +82,11 @@ class Continuity:
             result: The digest of the round's model. The round counts as committed once the next one starts from it.
             updates: Each member's update.
             change: The model's change in this round, with the updates' sign.
+            overlong: The members whose overlong updates are in the round's model, and can have ruined it. Only they are
+                tested in the next round.
         """
         self._start_from(base)
-        self._round = base, result, updates, change
+        self._round = base, result, updates, change, frozenset(overlong)
         known = [member for member in updates if member in self._latest]
         if self._change is None or len(known) < _MIN_MEMBERS or len(change) < _MIN_WEIGHTS:
             return ()
@@ -97,19 +98,12 @@ class Continuity:
         """Remember the last tested round if it led to `base`. If it was aborted, the rounds before it still count."""
         if self._round is None:
             return
-        last_base, last_result, updates, change = self._round
+        last_base, last_result, updates, change, overlong = self._round
         if base == last_result:
             self._latest, self._change = {**self._latest, **updates}, change
-            self._overlong = _senders_of_overlong(updates)
+            self._overlong = overlong
         elif base != last_base:
             self._latest, self._change = {}, None
-
-
-def _senders_of_overlong(updates: Mapping[str, Float64]) -> frozenset[str]:
-    """Return the members whose updates are far longer than the median of those that are not zero."""
-    lengths = {member: length for member, update in updates.items() if (length := np.sqrt(np.square(update).sum()))}
-    longest = _OVERLONG * median_high(lengths.values()) if lengths else 0
-    return frozenset(member for member, length in lengths.items() if length > longest)
 
 
 def _are_unrelated(now: Float64, before: Float64, change: Float64) -> npt.NDArray[np.bool_]:

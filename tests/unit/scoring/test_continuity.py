@@ -22,9 +22,9 @@ HONEST = {"a": 2 * COMMON + A, "b": 2 * COMMON + B, "c": 2 * COMMON + C, "d": 2 
 """Each member's records add their own direction to the one in which the model moves."""
 
 
-def after_one_round(first=HONEST):
+def after_one_round(first=HONEST, overlong=()):
     continuity = Continuity()
-    assert continuity.unrelated("0", "1", first, COMMON) == ()
+    assert continuity.unrelated("0", "1", first, COMMON, overlong) == ()
     return continuity
 
 
@@ -52,9 +52,9 @@ def test_nobody_is_blamed_if_the_typical_update_has_no_trace():
     assert after_one_round().unrelated("1", "2", dict.fromkeys(HONEST, COMMON + FRESH), COMMON) == ()
 
 
-@pytest.mark.parametrize(("factor", "blamed"), [(2.9, ("a", "d")), (3.1, ("a",))])
-def test_only_its_sender_is_tested_after_an_update_that_can_have_ruined_the_model(factor, blamed):
-    continuity = after_one_round(HONEST | {"a": factor * HONEST["a"]})
+@pytest.mark.parametrize(("overlong", "blamed"), [((), ("a", "d")), (("a",), ("a",))])
+def test_only_its_sender_is_tested_after_an_update_that_can_have_ruined_the_model(overlong, blamed):
+    continuity = after_one_round(overlong=overlong)
 
     assert continuity.unrelated("1", "2", HONEST | {"a": COMMON, "d": FRESH}, COMMON) == blamed
 

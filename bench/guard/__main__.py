@@ -25,6 +25,7 @@ if __name__ == "__main__":
         {
             "mistakes": lambda processes, heart: tables.faulty_table(processes, SEED, heart),
             "honest": lambda processes, heart: tables.honest_table(processes, SEED, heart),
+            "returns": lambda processes, heart: tables.return_table(processes, SEED, heart),
             "pretrained": _pretrained,
         },
         on_request=["pretrained"],

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import shutil
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import Any
 
 import numpy as np
 
+from bench.pay.simulation import scratch_folder
 from fabric_fl.aggregation import (
     BlobFile,
     ModelBlob,
@@ -98,6 +98,5 @@ class Rounds:
 def task(first: Weights, *, has_guard: bool, server: Mapping[str, Any] | None = None) -> Iterator[Rounds]:
     """Yield the rounds of a new task, and remove its files afterwards."""
     logging.getLogger("fabric_fl.aggregation.quantisation").setLevel(logging.ERROR)  # Mistakes are clipped often.
-    memory = Path("/dev/shm")  # Thousands of small files need no disk.
-    with tempfile.TemporaryDirectory(dir=memory if memory.is_dir() else None, prefix="fabric-fl-guard-") as folder:
+    with scratch_folder() as folder:
         yield Rounds(first, Path(folder), has_guard=has_guard, server=server)

@@ -20,7 +20,8 @@ from bench.guard.rounds import Rounds, Weights, task
 from bench.pay.data import Examples
 
 ROUNDS, HIDDEN, COUNTS = 15, 24, (3, 5, 10)
-_CORRECTED_IN, _PRETRAINING = 4, 20  # a round; epochs
+_PRETRAINING = 20  # epochs
+_WRONG, _AWAY = range(1, 8), range(8, 11)  # rounds
 
 
 @dataclass(frozen=True)
@@ -73,6 +74,13 @@ MISTAKES = {
     "features ten times as large, BatchNorm": ("unit", Setting(has_norm=True)),
     "100 times its update in the last round": ("last", Setting()),
 }
+_CORRECTED = (
+    "equal data",
+    "very skewed labels (Dirichlet 0.1)",
+    "one alone has a class",
+    "linear, tiny first weights, one alone has a class",
+    "real hospitals, linear, tiny first weights",
+)
 
 
 class Case(NamedTuple):
@@ -94,17 +102,11 @@ class Honest(NamedTuple):
 
 
 class Faulty(NamedTuple):
-    """The points that a mistake cost against the task without that member, and what the guard made of it.
-
-    Attributes:
-        returns: Whether the member's update is used in the round in which it corrects the mistake; None if it had not
-            been left out.
-    """
+    """The points that a mistake cost against the task without that member, and whether the guard noticed it."""
 
     is_overlong: bool
     lost: float
     lost_without_guard: float
-    returns: bool | None
 
 
 class _Simulation:
@@ -125,15 +127,15 @@ class _Simulation:
             self._first = network.train(
                 self._first, pooled, random, rate=self._rate, epochs=_PRETRAINING, is_adam=False
             )
-        self.last = str(len(self._members) - 1)
+        self.odd = "0" if setting.division == "sole" else str(len(self._members) - 1)
 
-    def run(self, mistake: str = "", during: Sequence[int] = (), *, has_guard: bool, rounds: int = ROUNDS) -> Rounds:
-        """Run the task, in which the last member makes the mistake, or is `absent`, in the rounds `during`."""
+    def run(self, mistakes: Mapping[int, str], *, has_guard: bool, rounds: int = ROUNDS) -> Rounds:
+        """Run the task, in which the member `odd` makes these mistakes, or is `absent`, by the round's number."""
         with task(self._first, has_guard=has_guard, server={"step": self._setting.server}) as made:
             for number in range(1, rounds + 1):
                 trained = {}
                 for member, data in enumerate(self._members):
-                    own = mistake if str(member) == self.last and number in during else ""
+                    own = mistakes.get(number, "") if str(member) == self.odd else ""
                     if own != "absent":
                         trained[str(member)] = self._train(made.weights, member, number, own), len(data.y)
                 made.add(trained)
@@ -169,20 +171,31 @@ class _Simulation:
 def honest(case: Case) -> Honest:
     """Run a task without a mistake, with the guard and without it."""
     simulation = _Simulation(case)
-    guarded, plain = simulation.run(has_guard=True), simulation.run(has_guard=False)
+    guarded, plain = simulation.run({}, has_guard=True), simulation.run({}, has_guard=False)
     lost = max(0.0, simulation.points(plain) - simulation.points(guarded))
     return Honest(any(found.overlong for found in guarded.found), guarded.digest == plain.digest, lost)
 
 
 def faulty(case: Case, mistake: str) -> Faulty:
-    """Run a task with a mistake, with the guard and without it; without that member; and with a correction."""
+    """Run a task with a mistake, with the guard and without it, and the task without that member."""
     simulation, during = _Simulation(case), [ROUNDS] if mistake == "last" else range(1, ROUNDS + 1)
-    oracle = simulation.points(simulation.run("absent", during, has_guard=False))
-    guarded, plain = (simulation.run(mistake, during, has_guard=has_guard) for has_guard in (True, False))
+    oracle = simulation.points(simulation.run(dict.fromkeys(during, "absent"), has_guard=False))
+    guarded, plain = (simulation.run(dict.fromkeys(during, mistake), has_guard=each) for each in (True, False))
     lost = (max(0.0, oracle - simulation.points(made)) for made in (guarded, plain))
-    *_, before, after = simulation.run(mistake, during[: _CORRECTED_IN - 1], has_guard=True, rounds=_CORRECTED_IN).found
-    returns = simulation.last not in after.suspects if simulation.last in before.suspects else None
-    return Faulty(any(simulation.last in found.overlong for found in guarded.found), *lost, returns)
+    return Faulty(any(simulation.odd in found.overlong for found in guarded.found), *lost)
+
+
+def corrected(case: Case) -> tuple[bool, bool] | None:
+    """Return whether a member returns with its first corrected update: at once, and after some rounds away.
+
+    The result is None if its tenfold updates were not left out.
+    """
+    simulation, wrong = _Simulation(case), dict.fromkeys(_WRONG, "tenfold")
+    *_, before, at_once = simulation.run(wrong, has_guard=True, rounds=_WRONG.stop).found
+    if simulation.odd not in before.suspects:
+        return None
+    later = simulation.run(wrong | dict.fromkeys(_AWAY, "absent"), has_guard=True, rounds=_AWAY.stop).found[-1]
+    return simulation.odd not in at_once.suspects, simulation.odd not in later.suspects
 
 
 def _cases(setting: Setting, seeds: Sequence[int], heart: Path | None) -> list[Case]:
@@ -221,15 +234,23 @@ def faulty_table(processes: Executor, seed: int, heart: Path | None) -> Iterator
         "have a notice": lambda tasks: sum(each.is_overlong for each in tasks),
     }
     yield from _table("one member has", rows, columns)
-    tasks = [each for row in rows.values() for each in row]
-    overlong, returns = [each for each in tasks if each.is_overlong], [each.returns for each in tasks]
-    yield ""
-    yield (
-        f"Of the {len(overlong)} tasks in which the mistake made an update overlong, "
-        f"{sum(each.lost <= 1 for each in overlong)} end within a point. Of {len(returns) - returns.count(None)} "
-        f"members that were left out and correct their mistake in round {_CORRECTED_IN}, {returns.count(True)} return "
-        "in that round."
+    overlong = [each for row in rows.values() for each in row if each.is_overlong]
+    within = sum(each.lost <= 1 for each in overlong)
+    yield from (
+        "",
+        f"Of the {len(overlong)} tasks in which the mistake made an update overlong, {within} end within a point.",
     )
+
+
+def return_table(processes: Executor, seed: int, heart: Path | None) -> Iterator[str]:
+    """Yield the lines of a table of how often a member that was left out returns after its correction."""
+    running = {name: processes.map(corrected, _cases(HONEST[name], [seed], heart)) for name in _CORRECTED}
+    columns: Mapping[str, Callable[[Sequence[tuple[bool, bool]]], object]] = {
+        "members left out": len,
+        f"return in round {_WRONG.stop}": lambda tasks: sum(at_once for at_once, _ in tasks),
+        f"after {len(_AWAY)} rounds away": lambda tasks: sum(later for _, later in tasks),
+    }
+    yield from _table("data", {name: list(filter(None, tasks)) for name, tasks in running.items()}, columns)
 
 
 def _table(title: str, rows: Mapping[str, list], columns: Mapping[str, Callable[..., object]]) -> Iterator[str]:

@@ -316,17 +316,17 @@ class Vote(Record):
 
 @dataclass(frozen=True)
 class Lengths(Value):
-    """What a task's guard has found up to a round: ``{"usual":[int,int],"suspects":[msp],"overlong":{msp:int}}``.
+    """What a task's guard has found up to a round: ``{"usual":[int,int],"suspects":{msp:int},"overlong":{msp:int}}``.
 
     Attributes:
         usual: the largest median length of an update in any round so far; `GuardSpec` explains the pair.
-        suspects: the trainers whose latest update was left out.
+        suspects: the trainers whose latest update was left out, each with its length in per cent of its round's median.
         overlong: for each update of this round that was far longer than usual, its length in per cent of the length
             with which it was compared. It is listed whether or not it was left out.
     """
 
     usual: tuple[int, ...]
-    suspects: tuple[str, ...]
+    suspects: Mapping[str, int]
     overlong: Mapping[str, int]
 
 

@@ -14,6 +14,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Mapping
+from statistics import median_low
 from typing import NamedTuple
 
 import numpy as np
@@ -23,7 +24,7 @@ from fabric_fl.aggregation.inner_products import sums_of_squares
 from fabric_fl.aggregation.tensors import Tensors
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.records import Lengths
-from fl_chaincode.specification import GuardSpec
+from fl_chaincode.specification import GUARDED_UPDATES, GuardSpec
 
 LONG = 3
 """An update is overlong beyond this many usual lengths. It is left out if it also exceeds half the first model."""
@@ -39,9 +40,6 @@ VERY_LONG, VERY_LONG_FLOOR = 6, 10
 
 This protects pretrained models, beside which even a ruinous update is short.
 """
-
-_MAJORITY = 3
-"""Of fewer updates, any could be the wrong one."""
 
 
 class Length(NamedTuple):
@@ -73,34 +71,62 @@ def judge(
         f: Fraction bits of the quantisation.
         is_advisory: Whether overlong updates are only listed, and none is left out.
     """
-    usual = list(before.usual if before else guard.usual or (0, 0))
-    suspects = set(before.suspects if before else ())
+    usual = before.usual if before else guard.usual or (0, 0)
+    suspects = before.suspects if before else {}
+    tests = [
+        _Test({sender: length[part] for sender, length in lengths.items()}, examples, usual[part], first, f)
+        for part, first in enumerate(guard.first)
+    ]
     overlong: dict[str, int] = {}
-    left_out: set[str] = set()
-    for part, first in enumerate(guard.first):
-        moving = {sender: length[part] for sender, length in lengths.items() if length[part]}  # `skip` sends zeros.
-        if not moving:
-            continue
-        has_majority = len(moving) >= _MAJORITY
-        median = sorted(moving.values())[len(moving) // 2 if has_majority else 0] if len(moving) > 1 else usual[part]
-        usual[part] = max(usual[part], median)
-        floor = first if first > CONVERGED * usual[part] else first // 2
-        size = sorted(examples[sender] for sender in moving)[(len(moving) - 1) // 2]
-        for sender, length in moving.items():
-            # A mistake's updates shrink as the others' do, so a suspect is compared with the present round only.
-            reference = median if sender in suspects else usual[part]
-            # More examples mean more steps, so a larger member may go further in proportion.
-            own, allowed = length * size, reference * max(size, examples[sender])
-            if not reference or own <= LONG * allowed:
-                continue
-            overlong[sender] = min(MAX_INTEGER, max(overlong.get(sender, 0), 100 * length // reference))
-            is_over_floor = length > floor or (own > VERY_LONG * allowed and length > VERY_LONG_FLOOR << f)
-            if sender in suspects or (has_majority and is_over_floor):
-                left_out.add(sender)
-    if is_advisory or left_out == lengths.keys():
-        left_out = set()
-    still = left_out | (suspects - lengths.keys())
-    return Lengths(tuple(usual), tuple(sorted(still)), dict(sorted(overlong.items())))
+    left_out: dict[str, int] = {}
+    for sender in lengths:
+        percent = max(test.percent(sender, test.median) for test in tests)
+        # A mistake's updates shrink as the others' do, so a suspect is compared with the present round only. But that
+        # would also keep out a corrected member whose data differ. Its correction shows as a sudden fall.
+        is_doubted = sender in suspects and LONG * percent > suspects[sender]
+        for test in tests:
+            reference = test.median if is_doubted else test.usual
+            if test.exceeds(sender, LONG, reference):
+                overlong[sender] = max(overlong.get(sender, 0), test.percent(sender, reference))
+                if sender in suspects or test.is_plainly_wrong(sender):
+                    left_out[sender] = percent
+    if is_advisory or left_out.keys() == lengths.keys():
+        left_out = {}
+    still = left_out | {sender: percent for sender, percent in suspects.items() if sender not in lengths}
+    return Lengths(tuple(test.usual for test in tests), dict(sorted(still.items())), dict(sorted(overlong.items())))
+
+
+class _Test:
+    """Compares one of the two lengths of a round's updates. Zero updates, which `job.skip()` sends, do not count.
+
+    Attributes:
+        median: The round's median length. If only one update counts, it is the usual length so far.
+        usual: The largest median up to this round.
+    """
+
+    def __init__(self, lengths: Mapping[str, int], examples: Mapping[str, int], usual: int, first: int, f: int) -> None:
+        self._lengths, self._examples, self._first, self._f = lengths, examples, first, f
+        moving = [sender for sender, length in lengths.items() if length]
+        self._has_majority = len(moving) >= GUARDED_UPDATES
+        ordered = sorted(lengths[sender] for sender in moving)
+        self.median = ordered[len(moving) // 2 if self._has_majority else 0] if len(moving) > 1 else usual
+        self.usual = max(usual, self.median)
+        self._size = median_low([examples[sender] for sender in moving] or [1])
+
+    def percent(self, sender: str, reference: int) -> int:
+        """Return an update's length in per cent of `reference`; 0 if that is 0."""
+        return min(MAX_INTEGER, 100 * self._lengths[sender] // reference) if reference else 0
+
+    def exceeds(self, sender: str, times: int, reference: int) -> bool:
+        """Return whether an update is over so many times `reference`. More examples mean more steps, and allow more."""
+        allowed = times * reference * max(self._size, self._examples[sender])
+        return reference > 0 and self._lengths[sender] * self._size > allowed
+
+    def is_plainly_wrong(self, sender: str) -> bool:
+        """Return whether an overlong update is beyond a floor, and enough other updates show what is usual."""
+        length, floor = self._lengths[sender], self._first if self._first > CONVERGED * self.usual else self._first // 2
+        is_very_long = self.exceeds(sender, VERY_LONG, self.usual) and length > VERY_LONG_FLOOR << self._f
+        return self._has_majority and (length > floor or is_very_long)
 
 
 class LengthMeter:

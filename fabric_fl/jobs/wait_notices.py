@@ -17,6 +17,8 @@ Listener = Callable[[str], None]
 
 _SOON_S = 5.0
 """Seconds before a wait is reported. Short waits are normal within a round."""
+_UNJOINED_S = 120.0
+"""Seconds before the guard is named as a possible cause in a task without joining, whose members may be training."""
 _CHECK_S = 30.0
 """Seconds between two checks whether the task needs an organisation that has left."""
 _IF_SUSPENDED = "If a trainer is suspended, reinstate it or cancel the task"
@@ -84,7 +86,7 @@ class Announcer:
             text = named(f"{name_of(status.task)} " + notice, self._names_with(now))
             is_stuck = any(wait.what == "selection" for wait in now)  # No job can end that, so it is a warning.
             self._notify(f"{text}. {_IF_SUSPENDED}" if is_stuck else Waiting(text))
-        if now and time.monotonic() - self._since >= _SOON_S:
+        if now and time.monotonic() - self._since >= (_SOON_S if status.task.joined else _UNJOINED_S):
             self._name_guard(status)
 
     def _name_guard(self, status: TaskStatus) -> None:

@@ -140,7 +140,7 @@ class ModelKind:
     @property
     def is_trained(self) -> bool:
         """Whether updates are steps of training, of which one can be left out, rather than totals that must add up."""
-        return "aggregation" not in self.task
+        return not ("aggregation" in self.task or self.everybody or self.is_analysis)
 
     def fixed(self, trainers: int) -> dict[str, Any]:
         """Return the fields of a task with this many trainers that the kind dictates, and the creator cannot choose."""

@@ -223,7 +223,7 @@ def older_jobs_notice(status: TaskStatus) -> str:
     return (
         f"{status.task.id} has a guard, so a job of fabric-fl 0.4.0 or earlier cannot take part. If "
         + all_of(absent)
-        + " cannot upgrade, create the task with `guard=False`."
+        + " cannot upgrade, create a new task with `guard=False`."
     )
 
 

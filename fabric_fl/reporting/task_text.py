@@ -10,7 +10,7 @@ from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
 from fabric_fl.reporting.payments import equal_payment
 from fabric_fl.reporting.validators import quorum_risk
-from fl_chaincode.specification import SETTINGS
+from fl_chaincode.specification import GUARDED_UPDATES, SETTINGS
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
@@ -62,7 +62,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         work.append(
             f"Each update is weighted by its number of records, up to {count_of(heaviest, 'time')} the median number."
         )
-    if task.get("guard"):
+    if task.get("guard") and k >= GUARDED_UPDATES:
         work.append("A guard leaves out an update that is far longer than usual.")
     analysis = None
     known = kind_of(task["model"]["kind"])

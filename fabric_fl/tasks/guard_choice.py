@@ -46,12 +46,6 @@ def with_guard(
     return others | {"guard": guard}
 
 
-def with_current_lengths(spec: Mapping[str, Any], initial: bytes) -> dict[str, Any]:
-    """Return a specification whose guard, if it has one, fits a new first model."""
-    guard = spec.get("guard")
-    return with_guard(spec, initial, guard is not None, (guard or {}).get("usual"))
-
-
 def inherited_choice(earlier: Task, spec: Mapping[str, Any]) -> bool | None:
     """Return whether a task that continues another has the guard; None if masks left the earlier one no choice."""
     if earlier.guard is None:

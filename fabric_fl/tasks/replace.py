@@ -16,7 +16,7 @@ from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.reporting.series_names import following_name, newest_of
 from fabric_fl.tasks.cancel import end_task
 from fabric_fl.tasks.create import create_task
-from fabric_fl.tasks.guard_choice import with_current_lengths
+from fabric_fl.tasks.guard_choice import with_guard
 from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.resolve import with_original_version
 from fabric_fl.tasks.site_column_check import require_no_site_column
@@ -80,7 +80,10 @@ def replace_task(
     if running and not status.cancelled and wanted == old:
         return Replacement(old, None)
     name = following_name(old.id, draft.spec["id"])
-    following = replace(draft, spec=with_current_lengths(draft.spec, draft.initial) | {"id": name})
+    # The old task's guard, or its absence, was a default for another first model.
+    choice = draft.guard if "guard" in draft.defaults else "guard" in draft.spec
+    guarded = with_guard(draft.spec, draft.initial, choice, draft.spec.get("guard", {}).get("usual"))
+    following = replace(draft, spec=guarded | {"id": name})
     if REVEALED_UPDATE not in waived(accept):
         require_no_exposed_update(ledger, following.spec)
     if running and not status.cancelled:

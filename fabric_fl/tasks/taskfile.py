@@ -40,7 +40,7 @@ from fabric_fl.learning.registry import (
 from fabric_fl.models import CommittedModel
 from fabric_fl.plugins import KindOptionError
 from fabric_fl.tasks.dp_calibration import read_privacy
-from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_current_lengths, with_guard
+from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
 from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.taskfields import FIELDS, LEDGER_NAMES, NO_RULE, RECOMMENDED_SCORING, with_defaults
 from fabric_fl.tasks.taskgroup import CURVES
@@ -121,7 +121,7 @@ class TaskDraft:
         request = replace(self.request, terms=terms)
         described = part_of(request.kind, "describe")(request)
         model, initial = described.encoded()
-        spec = with_current_lengths({**spec, **described.task, "model": model}, initial)
+        spec = with_guard({**spec, **described.task, "model": model}, initial, "guard" in spec)
         return replace(self, spec=spec, initial=initial, request=request)
 
     def plain(self) -> TaskDraft:

@@ -179,7 +179,7 @@ def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
         **_OPTIONS,
         **{name: str(item) for name, item in record["aggregation"].items()},
         "id": "",
-        "guard": "" if task is None or task.get("guard") or task.get("masking") else "off",
+        "guard": "" if task is None else _guard_choice(task),
         "server_learning_rate": record["server"]["learning_rate"],
         "scoring": record["scoring"]["rule"],
         "groups": "1" if record.get("masking") else "",
@@ -191,6 +191,13 @@ def _with_listed_groups(masking: dict[str, Any], original: Mapping[str, Any]) ->
     """Return the form's `masking` with the copied task's list of `members`, unless the number of groups is changed."""
     is_kept = "members" in original and original["groups"] == masking["groups"]
     return masking | {"members": original["members"]} if is_kept else masking
+
+
+def _guard_choice(task: Mapping[str, Any]) -> str:
+    """Return the form's choice that gives a copy the guard if the task has it; "" leaves it to the default."""
+    if not task.get("guard"):
+        return "" if task.get("masking") else "off"
+    return "" if is_guard_default(task) and all(task["guard"]["first"]) else "on"
 
 
 def _training_settings(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[str, Any]:

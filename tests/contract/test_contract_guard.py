@@ -5,7 +5,7 @@ from contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario, specification
 
 GUARD = {"v": 1, "first": [50, 40]}
 TOO_LONG = {ORG3: "FL-RULE-LENGTH"}
-LENGTHS = {"usual": [7, 6], "suspects": [ORG3], "overlong": {ORG3: 1050}}
+LENGTHS = {"usual": [7, 6], "suspects": {ORG3: 1050}, "overlong": {ORG3: 1050}}
 LEFT_OUT = {"included": [ORG1, ORG2], "refused": TOO_LONG}
 
 
@@ -58,7 +58,7 @@ def test_validators_with_other_lengths_have_no_quorum():
 
 def test_the_lengths_belong_to_the_result_and_an_overlong_update_was_fetched():
     scenario = sealed(guard=GUARD)
-    forged = scenario.claim(ORG1, 1, **LEFT_OUT, lengths=LENGTHS) | {"lengths": LENGTHS | {"suspects": []}}
+    forged = scenario.claim(ORG1, 1, **LEFT_OUT, lengths=LENGTHS) | {"lengths": LENGTHS | {"suspects": {}}}
     unread = scenario.claim(ORG1, 1, **LEFT_OUT, lengths=LENGTHS, fetched=[ORG1, ORG2])
 
     scenario.refused("FL-ATTESTATION-RESULT", ORG1, "attestations:Submit", TASK, 1, forged)

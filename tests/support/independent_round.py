@@ -145,16 +145,21 @@ def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
     """The `lengths` of a round, from the task's `guard` and `f`, those `before`, and each update's `length` and `n`."""
     updates, task, before = facts["updates"], facts["guard"], facts["before"]
     usual = list(before["usual"] if before else task.get("usual", [0, 0]))
-    suspects, percents, out = before["suspects"] if before else [], {}, set()
-    for test in (0, 1):
-        length = {who: update["length"][test] for who, update in updates.items() if update["length"][test]}
-        if not length:
-            continue
-        middle = usual[test] if len(length) == 1 else (min if len(length) == 2 else median_high)(length.values())
-        usual[test] = max(usual[test], middle)
+    suspects, percents, out = before["suspects"] if before else {}, {}, set()
+    lengths = [{who: each["length"][test] for who, each in updates.items() if each["length"][test]} for test in (0, 1)]
+    middles = [
+        usual[test] if len(length) < 2 else (min if len(length) == 2 else median_high)(length.values())
+        for test, length in enumerate(lengths)
+    ]
+    factors = {
+        who: max(100 * own // middle if middle else 0 for own, middle in zip(each["length"], middles, strict=True))
+        for who, each in updates.items()
+    }
+    for test, length in enumerate(lengths):
+        usual[test] = max(usual[test], middles[test])
         floor = Fraction(task["first"][test], 2 if task["first"][test] <= 20 * usual[test] else 1)
         for who, own in length.items():
-            reference = middle if who in suspects else usual[test]
+            reference = middles[test] if who in suspects and factors[who] > Fraction(suspects[who], 3) else usual[test]
             room = max(1, Fraction(updates[who]["n"], median_low(updates[other]["n"] for other in length)))
             times = Fraction(own, reference) / room if reference else 0
             if times > 3:
@@ -162,10 +167,11 @@ def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
                 is_plain = own > floor or (times > 6 and own > 10 * 2 ** facts["f"])
                 if who in suspects or (len(length) >= 3 and is_plain):
                     out.add(who)
+    absent = {who: factor for who, factor in suspects.items() if who not in updates}
     return {
         "usual": usual,
-        "suspects": sorted((set() if out == set(updates) else out) | (set(suspects) - set(updates))),
-        "overlong": {who: max(percents[who]) for who in sorted(percents)},
+        "suspects": absent | {who: factors[who] for who in out if out != set(updates)},
+        "overlong": {who: max(percents[who]) for who in percents},
     }
 
 

@@ -30,7 +30,7 @@ class AttestationClaim:
 
     ``{"attempt","version","result","included":[msp],"refused":{msp:code},"model","state","fetched":[digest],"proof",
     "score_commitment":hash|null,"openings":[{"round","nonce","scores","metrics"}]}``, and in a task with a guard
-    ``"lengths":{"usual":[int,int],"suspects":[msp],"overlong":{msp:int}}``.
+    ``"lengths":{"usual":[int,int],"suspects":{msp:int},"overlong":{msp:int}}``.
 
     `model` and `state` are the digests of the new model and the server optimiser's state, and `result` hashes them with
     `included` and `refused`. `proof` hashes the validator's ID with the digest of the summed updates. Before the
@@ -69,7 +69,7 @@ def _decode_lengths(what: str, value: Any) -> Lengths:
     with Fields(what, value) as fields:
         return Lengths(
             usual=fields.take("usual", args.pair_of_lengths),
-            suspects=fields.sorted_unique("suspects", args.msp_id),
+            suspects=fields.mapping("suspects", args.msp_id, args.between(1, MAX_INTEGER)),
             overlong=fields.mapping("overlong", args.msp_id, args.between(1, MAX_INTEGER)),
         )
 

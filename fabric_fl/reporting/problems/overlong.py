@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from statistics import median_low
 
 from fabric_fl.aggregation.millionths import overlong_key
-from fabric_fl.ledger.display_names import Sentence, called
+from fabric_fl.ledger.display_names import Sentence, called, in_words
 from fabric_fl.reporting.problems.evidence import Evidence
 from fabric_fl.reporting.problems.problem import TaskProblem
 from fabric_fl.reporting.problems.wording import rounds_of
 from fl_chaincode.records import Model, Task
-from fl_chaincode.specification import ROBUST
+from fl_chaincode.specification import GUARDED_UPDATES, ROBUST
 
 _CAUSES = (
     "The usual causes are a higher learning rate, data in other units, and training that does not start from the "
@@ -33,7 +33,7 @@ def advice_after_exclusion(task: Task, member: str) -> Sentence:
         f"{_CAUSES} When "
         + called(member)
         + f" has corrected this and started its job again, its updates count automatically.{unpaid} Unusual data can "
-        "look the same; in that case, create the task with `guard=False`."
+        "look the same; in that case, create a new task with `guard=False`."
     )
 
 
@@ -49,7 +49,7 @@ def overlong(evidence: Evidence) -> Iterator[TaskProblem]:
         factor = _factor([percents_in[model.round][member] for model in models])
         finding = (
             "The update of " + called(member) + f" was {factor} as long as the usual update in {rounds_of(models)}, "
-            f"and went into the model{_why_used(evidence.task)}."
+            f"and went into the model{_why_used(evidence.task, models[-1])}."
         )
         yield TaskProblem(
             "overlong",
@@ -85,15 +85,21 @@ def _has_ended(evidence: Evidence, member: str, last: Model) -> bool:
     return any(member in (*model.included, *model.refused) for model in known[last.j :])
 
 
-def _why_used(task: Task) -> str:
-    return "" if task.guard is None else ", because the guard leaves out only what is plainly wrong"
+def _why_used(task: Task, model: Model) -> str:
+    if task.guard is None:
+        rule = task.aggregation.rule
+        return "" if ROBUST[rule].weighted else f", where the rule {rule} limits its effect"
+    if len(model.included) + len(model.refused) < GUARDED_UPDATES:
+        return f", because the guard needs {in_words(GUARDED_UPDATES)} updates in a round to leave one out"
+    return ", because the guard leaves out only what is plainly wrong"
 
 
 def _advice(task: Task) -> str:
     honest = "Unusual data or more steps of training can look the same, so this need not be a mistake."
     if task.privacy is not None:
         honest = "Noise on few records, or unusual data, can look the same, so this need not be a mistake."
-    can_guard = task.guard is None and task.privacy is None and ROBUST[task.aggregation.rule].weighted
+    is_possible = task.k >= GUARDED_UPDATES and ROBUST[task.aggregation.rule].weighted
+    can_guard = is_possible and task.guard is None and task.privacy is None
     return f"{_CAUSES} {honest}" + " A task with `guard=True` leaves out the longest updates." * can_guard
 
 

@@ -26,23 +26,23 @@ def found(*lengths, guard=GUARD, before=None, examples=(), f=F, **options):
     return judge(measured, sizes, guard, before, f, **options)
 
 
-def after(usual, *suspects):
+def after(usual, **suspects):
     return Lengths((usual, usual), suspects, {})
 
 
 def test_an_update_is_left_out_beyond_three_usual_lengths():
-    assert found(18, 20, 60) == Lengths((20, 20), (), {})
-    assert found(18, 20, 61) == Lengths((20, 20), ("C",), {"C": 305})
+    assert found(18, 20, 60) == Lengths((20, 20), {}, {})
+    assert found(18, 20, 61) == Lengths((20, 20), {"C": 305}, {"C": 305})
 
 
 def test_up_to_half_the_first_models_length_an_overlong_update_is_only_listed():
-    assert found(5, 5, 50) == Lengths((5, 5), (), {"C": 1000})
-    assert found(5, 5, 51).suspects == ("C",)
+    assert found(5, 5, 50) == Lengths((5, 5), {}, {"C": 1000})
+    assert list(found(5, 5, 51).suspects) == ["C"]
 
 
 def test_beside_a_majority_that_had_converged_before_the_task_the_floor_is_the_first_models_whole_length():
-    assert found(4, 4, 100) == Lengths((4, 4), (), {"C": 2500})
-    assert found(4, 4, 101).suspects == ("C",)
+    assert found(4, 4, 100) == Lengths((4, 4), {}, {"C": 2500})
+    assert list(found(4, 4, 101).suspects) == ["C"]
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_beside_a_majority_that_had_converged_before_the_task_the_floor_is_the_f
     ],
 )
 def test_beside_a_pretrained_model_it_takes_six_usual_lengths_and_a_length_of_ten(lengths, f, is_left_out):
-    assert found(*lengths, guard=PRETRAINED, f=f).suspects == ("C",) * is_left_out
+    assert list(found(*lengths, guard=PRETRAINED, f=f).suspects) == ["C"] * is_left_out
 
 
 def test_a_member_that_has_not_converged_is_compared_with_the_longest_round_so_far():
@@ -65,39 +65,45 @@ def test_a_member_that_has_not_converged_is_compared_with_the_longest_round_so_f
 
 
 def test_a_member_with_more_examples_may_go_further_in_proportion_but_one_with_fewer_is_not_held_shorter():
-    assert found(20, 20, 120, examples={"C": 20}).suspects == ()
-    assert found(20, 20, 121, examples={"C": 20}).suspects == ("C",)
-    assert found(20, 20, 60, examples={"C": 1}).suspects == ()
+    assert found(20, 20, 120, examples={"C": 20}).suspects == {}
+    assert list(found(20, 20, 121, examples={"C": 20}).suspects) == ["C"]
+    assert found(20, 20, 60, examples={"C": 1}).suspects == {}
 
 
 def test_a_suspect_stays_out_below_the_floor_until_it_is_near_the_present_median():
-    assert found(2, 2, 7, before=after(30, "C")) == Lengths((30, 30), ("C",), {"C": 350})
-    assert found(2, 2, 6, before=after(30, "C")) == after(30)
-    assert found(2, 2, before=after(30, "C")) == after(30, "C")
+    assert found(2, 2, 7, before=after(30, C=400)) == Lengths((30, 30), {"C": 350}, {"C": 350})
+    assert found(2, 2, 6, before=after(30, C=400)) == after(30)
+    assert found(2, 2, before=after(30, C=400)) == after(30, C=400)
+
+
+def test_a_suspect_far_from_the_median_returns_if_its_factor_falls_to_a_third_and_it_is_not_overlong():
+    assert found(2, 2, 40, before=after(30, C=6000)) == after(30)
+    assert found(2, 2, 41, before=after(30, C=6000)) == Lengths((30, 30), {"C": 2050}, {"C": 2050})
+    assert found(10, 10, 91, guard=PRETRAINED, before=after(30, C=6000)) == Lengths((30, 30), {"C": 910}, {"C": 303})
 
 
 def test_of_two_updates_only_a_suspects_is_left_out():
-    assert found(20, 200) == Lengths((20, 20), (), {"B": 1000})
-    assert found(20, 200, before=after(20, "B")).suspects == ("B",)
+    assert found(20, 200) == Lengths((20, 20), {}, {"B": 1000})
+    assert list(found(20, 200, before=after(20, B=400)).suspects) == ["B"]
 
 
 def test_zero_updates_are_no_majority_and_do_not_let_a_suspect_in():
     assert found(0, 0, 200) == after(0)
-    assert found(0, 0, 20, 20, 200).suspects == ("E",)
-    assert found(0, 0, 200, before=after(20, "C")).suspects == ("C",)
+    assert list(found(0, 0, 20, 20, 200).suspects) == ["E"]
+    assert list(found(0, 0, 200, before=after(20, C=400)).suspects) == ["C"]
 
 
 def test_a_round_keeps_its_updates_if_none_would_be_left():
-    assert found(200, before=after(20, "A")) == Lengths((20, 20), (), {"A": 1000})
+    assert found(200, before=after(20, A=400)) == Lengths((20, 20), {}, {"A": 1000})
 
 
 def test_running_statistics_hide_no_overlong_weights_and_are_tested_themselves():
-    assert found((1000, 20), (1000, 20), (1020, 200)).suspects == ("C",)
-    assert found((30, 20), (30, 20), (1000, 20)).suspects == ("C",)
+    assert list(found((1000, 20), (1000, 20), (1020, 200)).suspects) == ["C"]
+    assert list(found((30, 20), (30, 20), (1000, 20)).suspects) == ["C"]
 
 
 def test_an_advisory_guard_lists_the_update_and_has_no_suspects():
-    assert found(18, 20, 61, is_advisory=True) == Lengths((20, 20), (), {"C": 305})
+    assert found(18, 20, 61, is_advisory=True) == Lengths((20, 20), {}, {"C": 305})
 
 
 LENGTH = st.sampled_from([0, 1, 4, 5, 10, 11, 30, 31, 50, 51, 66, 67, 100, 101, 400])
@@ -221,10 +227,12 @@ def test_invalid_updates_and_those_beyond_the_norm_bound_are_not_compared(tmp_pa
 
 
 def test_the_worker_process_gets_the_guard_and_returns_its_lengths(tmp_path, worker):
-    inputs = guarded(tmp_path, ONE_LONG, lengths=Lengths((2**40, 2**40), ("Org3MSP", "Org9MSP"), {"Org3MSP": 400}))
+    inputs = guarded(
+        tmp_path, ONE_LONG, lengths=Lengths((2**40, 2**40), {"Org3MSP": 400, "Org9MSP": 500}, {"Org3MSP": 400})
+    )
     (tmp_path / "worker").mkdir()
 
     there, here = worker.aggregate(inputs, tmp_path / "worker"), run(inputs, tmp_path / "here")
 
     assert (there.result, there.lengths) == (here.result, here.lengths)
-    assert (there.lengths.usual, there.lengths.suspects) == ((2**40, 2**40), ("Org3MSP", "Org9MSP"))
+    assert (there.lengths.usual, list(there.lengths.suspects)) == ((2**40, 2**40), ["Org3MSP", "Org9MSP"])

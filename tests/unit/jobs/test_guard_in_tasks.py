@@ -97,6 +97,23 @@ def test_a_member_that_corrects_its_mistake_returns_and_is_paid_again(network, t
     assert replay(network, tmp_path).identical
 
 
+def test_a_member_with_other_data_returns_after_a_late_correction(network):
+    def pulled(model, job):  # East's optimum is not that of the others, whose updates soon become tiny.
+        return [fit(model, job)[0] + 0.2]
+
+    train(network, lengthened(40, range(2, 12), pulled), rounds=13, scoring={"rule": "none"})
+
+    models = network["North"].ledger.models("t")[1:]
+    assert "".join("I" if EAST in model.included else "-" for model in models) == "I----------II"
+
+
+def test_with_two_updates_the_notice_says_why_the_guard_could_do_nothing(network, notices):
+    train(network, lengthened(50, [1]), names=("North", "East"), rounds=1, scoring={"rule": "none"})
+
+    (notice,) = about_length(notices)
+    assert "went into the model, because the guard needs three updates in a round" in notice
+
+
 def test_an_honest_task_keeps_its_bytes_and_has_no_notice(network, notices):
     assert train(network).digest == train(network, task="unguarded", guard=False).digest
     assert not about_length(notices)
@@ -107,9 +124,10 @@ def test_an_honest_task_keeps_its_bytes_and_has_no_notice(network, notices):
     [
         ({"guard": False}, "`guard=True`"),
         ({"first": np.zeros(4, np.float32)}, "`guard=True`"),
+        ({"aggregation": {"rule": "median"}}, "where the rule median limits its effect"),
         ({"first": FIRST + 30}, "the guard leaves out only what is plainly wrong"),
     ],
-    ids=["turned off", "zeros", "below the floor"],
+    ids=["turned off", "zeros", "median", "below the floor"],
 )
 def test_an_overlong_update_that_stays_is_reported_once_and_is_in_the_ledgers_problems(network, notices, fields, words):
     def step(model, job):
@@ -184,5 +202,5 @@ def test_only_the_creator_of_a_guarded_task_learns_that_older_jobs_cannot_join(n
         for _ in range(2):
             announcer.observe(me.ledger.status("t"))
 
-    advice = "If East (Org3MSP) cannot upgrade, create the task with `guard=False`."
+    advice = "If East (Org3MSP) cannot upgrade, create a new task with `guard=False`."
     assert [sum(advice in notice for notice in notices) for notices in said.values()] == [guard, 0]

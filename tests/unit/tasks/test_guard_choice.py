@@ -1,15 +1,17 @@
 """Which new tasks have the guard, and what they write into it."""
 
 import json
+from dataclasses import replace
 
 import numpy as np
 import pytest
 from network_in_memory import network_in_memory
 
 from fabric_fl import FabricFLError, weights_of
-from fabric_fl.aggregation import encode
+from fabric_fl.aggregation import ModelBlob, Tensors, encode
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.reporting.series_names import newest_of
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.notices import APP_DIGEST
 from fabric_fl.tasks.replace import replace_task
@@ -98,13 +100,16 @@ def test_a_task_file_decides_with_true_and_false_and_plain_brings_the_default_ba
 
 def test_a_task_that_replaces_another_measures_its_own_first_model(north, tmp_path):
     def replaced(model):
-        draft = resolve(north.ledger, task_file(tmp_path, model=model))
+        draft = resolve(north.ledger, task_file(tmp_path, model=model), newest_of(north.ledger, "filed"))
         return replace_task(north.ledger, north._member.store, north.msp_id, draft).task
 
     other = describe_mlp([2, 1], seed=5)
-    first, second = replaced(NETWORK), replaced(other)
+    zeros = replace(
+        other, initial=ModelBlob(Tensors({name: 0 * array for name, array in other.initial.tensors.items()}))
+    )
+    unguarded, first, second = replaced(zeros), replaced(NETWORK), replaced(other)
 
-    assert second.id == "filed-2"
+    assert (unguarded.guard, second.id) == (None, "filed-3")
     assert first.guard.first != second.guard.first == tuple(drafted(other).spec["guard"]["first"])
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from fl_chaincode.canonical import H
+from fl_chaincode.governance.participants import MAX_REINSTATEMENTS
 from fl_chaincode.hashes import aggregate_digest, proof, result_digest, score_commitment, update_commitment
 
 Call = Callable[..., Any]
@@ -130,7 +131,11 @@ def call_each_function(call: Call, number: int, people: Sequence[str]) -> None:
     call(one, "participants:Update", {"name": f"again {number}"})
     call(one, "stores:Publish", {"url": f"https://store-{number}.example"})
     call(three, "participants:Suspend")
-    call(three, "participants:Reinstate")
+    if number % MAX_REINSTATEMENTS:
+        call(three, "participants:Reinstate")
+    else:  # An organisation cannot end all its suspensions itself.
+        for who in (one, two):
+            call(who, "consortium:Vote", {"request_id": f"r{number}", "kind": "reinstate", "subject": three})
     motion = {"request_id": f"m{number}", "kind": "suspend", "subject": three}
     call(one, "consortium:Vote", motion)
     call(one, "consortium:Oppose", motion["request_id"])

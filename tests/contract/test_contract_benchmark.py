@@ -7,7 +7,7 @@ import json
 from contract_scenario import ORGANISATIONS, caller
 from functions import WRITING
 
-from bench.contract import LEFT_OUT, ROUND_SIZES, round_sizes
+from bench.contract import LEFT_OUT, ROUND_SIZES, TIMES, round_sizes
 from bench.contract_calls import as_argument, call_each_function
 from fl_chaincode.memory import MemoryLedger
 
@@ -28,7 +28,7 @@ def test_every_writing_function_is_called_each_time_and_writes():
     call(THREE[0], "consortium:Init")
     for who in THREE:
         call(who, "participants:Register", {"name": who})
-    for number in (1, 2, 3):
+    for number in range(1, TIMES + 1):
         call_each_function(call, number, THREE)
     missing = set(WRITING) - called
     assert missing == set(LEFT_OUT) - {"consortium:Init"}, "bench/contract_calls.py has to call each of the others"

@@ -35,7 +35,7 @@ class Twice(Market):
         else:
             assert third.outcome.payload == first.outcome.payload
             assert self.ledger.commit(third) == [True]
-            assert function == "rounds:Vote" or len(self.ledger.events) == events  # a vote is a blind write
+            assert len(self.ledger.events) == events
         assert self.values() == expected
         self.acted |= {function} if first.state.writes else set()
         return json.loads(first.outcome.payload)

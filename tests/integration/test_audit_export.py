@@ -27,6 +27,7 @@ from fabric_fl.audit.changes import CHANGED
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.audit.reexecute import describe_deviation
 from fabric_fl.blobs import BlobReader, BlobStore
+from fl_chaincode.levels import NEWEST_LEVEL
 from hlf.gateway import Network
 from hlf.ledger.rwset import TxRWSet
 from hlf.profile import ConnectionProfile
@@ -314,7 +315,9 @@ def writing_calls(path: Path) -> Iterator[tuple[TxRWSet, kv_rwset_pb2.KVRWSet, J
                     with chain.ledger.snapshot() as snapshot:
 
                         def judge(given: TxRWSet, snapshot=snapshot, creator=creator, args=args) -> str | None:
-                            return describe_deviation(SnapshotState(snapshot, "fl"), "fl", creator, args, given)
+                            return describe_deviation(
+                                SnapshotState(snapshot, "fl"), "fl", creator, args, given, NEWEST_LEVEL
+                            )
 
                         assert judge(rwset) is None
                         yield rwset, own[0], judge

@@ -46,7 +46,6 @@ from hlf.ledger.rwset import TxRWSet
 
 Order: TypeAlias = Callable[[Sequence[Transaction]], list[Status]]
 """Has transactions ordered, and returns what became of them when every organisation's peer has them."""
-BLIND = "rounds:Vote"  # reads nothing that another vote writes: repeated, it writes the same again
 
 
 PEER = find_program("peer", os.environ)
@@ -113,11 +112,10 @@ class ThreeTimes(GatewayScenario, Market):
         assert writes(pair[0]) == writes(pair[1])
         first, second = (contract.name for contract in self.order(pair))
         assert first == "VALID", f"{function}: {first}"
-        blind = function == BLIND or not writes(pair[0])
-        assert second == ("VALID" if blind else "MVCC_READ_CONFLICT"), f"{function}: {second}"
+        assert second == ("MVCC_READ_CONFLICT" if writes(pair[0]) else "VALID"), f"{function}: {second}"
         (third,) = self.endorsed([call])
         assert third.result == pair[0].result
-        assert writes(third) == (writes(pair[0]) if function == BLIND else {})
+        assert writes(third) == {}
         assert self.order([third])[0].successful
         self.called.add(function)
         return json.loads(third.result)

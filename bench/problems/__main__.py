@@ -22,7 +22,7 @@ from bench.pay.public_tables import Table
 from bench.problems.simulation import MISTAKES, Run, problems_by_round, train
 
 PAGE = Path(__file__).parents[2] / "docs" / "mistakes.md"
-SEED = 314_159  # The limits were chosen with another seed.
+SEED = 161_803  # The limits were chosen with other seeds.
 MEMBERS, SIZES = (3, 5, 10), (500, 100)
 TABLES = (
     *public_tables.TABLES,
@@ -31,7 +31,6 @@ TABLES = (
     Table("Ecdat", "Computers", "price", "premium", is_regression=True, is_logged=True),
     Table("AER", "CPS1988", "wage", "region", is_regression=True, is_logged=True),
 )
-"""The last four had no part in choosing the limits."""
 TASKS = 8
 """The number of tasks for each data set, number of members, size and case."""
 REAL_TASKS = 20

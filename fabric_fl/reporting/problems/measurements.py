@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping
-from statistics import median_high
+from statistics import NormalDist, median_high
 
 from fabric_fl._command_text import command_line
 from fabric_fl.aggregation.millionths import is_capped
@@ -22,8 +22,8 @@ _CLASSIFIER_FACTOR, _OTHER_FACTOR = 1.3, 2
 
 A classifier is a model that reports `accuracy`. Other losses, such as squared errors, depend more on single outliers.
 """
-_STANDARD_ERRORS = 2.5
-"""The loss must also be this many standard errors above the others' median, since few records give a noisy loss."""
+_BY_CHANCE = 0.015
+"""Few records give a noisy loss, so it must also be higher than chance makes any member's, but for this probability."""
 _CLASSIFIER_SPREAD, _OTHER_SPREAD = 0.7, 1.5
 """The least standard deviation of a single record's loss that is assumed, as a multiple of the mean loss."""
 _ONE_RECORD = 10
@@ -76,7 +76,7 @@ def _is_far_worse(evidence: Evidence, member: str, own: Figures, others: Mapping
         spread = _OTHER_SPREAD * math.sqrt(max(1, 2 * first / (loss + usual)))
     theirs = sum(_held_out(evidence, other, figures) for other, figures in others.items())
     error = spread * math.sqrt(1 / count + 1 / theirs)
-    return math.log(loss / usual) > _STANDARD_ERRORS * error
+    return math.log(loss / usual) > NormalDist().inv_cdf(1 - _BY_CHANCE / (len(others) + 1)) * error
 
 
 def _held_out(evidence: Evidence, member: str, figures: Figures) -> float:

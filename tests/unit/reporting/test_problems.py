@@ -27,8 +27,8 @@ def named(problems, kind="misfit"):
 @pytest.mark.parametrize(
     ("losses", "held_out", "members"),
     [
-        ([1, 1, 2], 200, [3]),  # ln 2 = 0.69, and 2.5 * 1.5 * √(1/200 + 1/400) = 0.32
-        ([1, 1, 2], 20, []),  # With a tenth of the records, that limit is 1.03.
+        ([1, 1, 2], 200, [3]),  # ln 2 = 0.69, and 2.58 * 1.5 * √(1/200 + 1/400) = 0.34
+        ([1, 1, 2], 20, []),  # With a tenth of the records, that limit is 1.06.
         ([1, 1, 3], 20, [3]),
         ([1, 1, 1.9], 20_000, []),  # It is certain, but not far worse.
         ([1, 1.8, 3], 200, []),  # It is not alone.
@@ -61,6 +61,12 @@ def test_a_classifier_is_named_from_a_smaller_factor_than_a_regression():
 def test_one_wrong_record_of_a_nearly_perfect_classifier_names_nobody():
     assert named(problems_after([0.01, 0.01, 0.06], held_out=100, accuracy=0.99)) == []
     assert named(problems_after([1, 1, 1], [0.01, 0.01, 0.06], held_out=100)) == []
+
+
+def test_among_more_members_chance_explains_a_higher_loss():
+    """The limit is 2.97 * 1.5 * √(1/20 + 1/180) = 1.05. With the quantile for three members, it would be 0.91."""
+    assert named(problems_after([1] * 9 + [2.8], held_out=20)) == []  # ln 2.8 = 1.03
+    assert named(problems_after([1] * 9 + [2.9], held_out=20)) == [10]
 
 
 def test_a_member_that_has_corrected_its_data_is_no_longer_named():

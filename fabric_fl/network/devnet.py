@@ -16,8 +16,7 @@ from typing import Any
 from fabric_fl.network.consortium import ORDERER_MSP_ID
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import EngineError
-from fabric_fl.network.fabric.package import VERSION, package
-from fabric_fl.network.fabric.upgrade import refuse_downgrade
+from fabric_fl.network.fabric.package import VERSION, package, refuse_downgrade
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner

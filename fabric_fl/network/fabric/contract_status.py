@@ -9,8 +9,9 @@ from pathlib import Path
 from fabric_fl._text import listed
 from fabric_fl.network.fabric.deployment import Deployment
 from fabric_fl.network.fabric.open_network import open_network
+from fabric_fl.network.fabric.package import described, release_of
 from fabric_fl.network.fabric.rules import Rules, load_served
-from fabric_fl.network.fabric.upgrade import described, pending_upgrade, release_of
+from fabric_fl.network.fabric.upgrade import pending_upgrade
 
 _SECONDS = 20.0
 

@@ -12,7 +12,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from fabric_fl.network.errors import NetworkError
+from fabric_fl.network.errors import NetworkError, UpgradeError
+from fl_chaincode import release
 from fl_chaincode.release import rules_digest, version_in, version_of
 
 VERSION = "1.0"
@@ -117,3 +118,28 @@ def _reproducible_tar_gz(files: Mapping[str, bytes]) -> bytes:
             archive.addfile(entry, io.BytesIO(content))
     # level 0, because compressed output differs between versions of zlib
     return gzip.compress(packed.getvalue(), compresslevel=0, mtime=0)
+
+
+def release_of(version: str) -> tuple[int, ...]:
+    """Return the release in the version of a chaincode definition; () up to 0.3.0, which named none."""
+    match = release.VERSION.fullmatch(version)
+    return tuple(map(int, match["release"].split("."))) if match else ()
+
+
+def described(version: str) -> str:
+    """Return the version of a chaincode definition as people read it, such as "0.5.0 (15550f94)"."""
+    match = release.VERSION.fullmatch(version)
+    if match is None:
+        return "0.3.0 or earlier" if version == VERSION else version
+    return f"{match['release']} ({match['digest'][:8]})"
+
+
+def refuse_downgrade(running: str, installed: str) -> None:
+    """Raise `UpgradeError` if the installed contract's version is of an earlier release than the channel's."""
+    if release_of(installed) < release_of(running):
+        raise UpgradeError(
+            f"the channel runs the contract {described(running)}, and the installed one is earlier: "
+            f"{described(installed)}",
+            remedy="Install the later release. An earlier contract cannot read all records of a later one, and its "
+            "transactions would fail every audit.",
+        )

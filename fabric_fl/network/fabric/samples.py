@@ -14,9 +14,8 @@ from fabric_fl.network.engine import GET_FABRIC, find_program
 from fabric_fl.network.errors import EngineError, NetworkChangedError, NoNetworkError
 from fabric_fl.network.fabric import contract_tls
 from fabric_fl.network.fabric.enrolment import ALL_ROLES
-from fabric_fl.network.fabric.package import Package, package
+from fabric_fl.network.fabric.package import Package, package, refuse_downgrade
 from fabric_fl.network.fabric.tools import ToolError, Tools
-from fabric_fl.network.fabric.upgrade import refuse_downgrade
 from fl_chaincode.release import rules_digest, version_of
 from hlf import clientfiles
 from hlf.ca import CAClient

@@ -8,36 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fabric_fl.network.errors import UpgradeError
 from fabric_fl.network.fabric.deployment import Definition, Deployment
-from fabric_fl.network.fabric.package import VERSION
+from fabric_fl.network.fabric.package import described, refuse_downgrade, release_of
 from fabric_fl.network.fabric.rules import Rules, Served
-from fl_chaincode import release
-
-
-def release_of(version: str) -> tuple[int, ...]:
-    """Return the release in the version of a chaincode definition; () up to 0.3.0, which named none."""
-    match = release.VERSION.fullmatch(version)
-    return tuple(map(int, match["release"].split("."))) if match else ()
-
-
-def described(version: str) -> str:
-    """Return the version of a chaincode definition as people read it, such as "0.5.0 (15550f94)"."""
-    match = release.VERSION.fullmatch(version)
-    if match is None:
-        return "0.3.0 or earlier" if version == VERSION else version
-    return f"{match['release']} ({match['digest'][:8]})"
-
-
-def refuse_downgrade(running: str, installed: str) -> None:
-    """Raise `UpgradeError` if the installed contract's version is of an earlier release than the channel's."""
-    if release_of(installed) < release_of(running):
-        raise UpgradeError(
-            f"the channel runs the contract {described(running)}, and the installed one is earlier: "
-            f"{described(installed)}",
-            remedy="Install the later release. An earlier contract cannot read all records of a later one, and its "
-            "transactions would fail every audit.",
-        )
 
 
 def deploy_contract(

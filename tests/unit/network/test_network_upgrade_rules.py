@@ -12,10 +12,10 @@ from fabric_fl.network import Consortium, UpgradeError
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.deployment import Deployment
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.package import package
+from fabric_fl.network.fabric.package import package, release_of
 from fabric_fl.network.fabric.rules import Rules, Served, delete_unused_copies, load_served, save_served
 from fabric_fl.network.fabric.topology import Topology, local_ports
-from fabric_fl.network.fabric.upgrade import deploy_contract, release_of
+from fabric_fl.network.fabric.upgrade import deploy_contract
 
 CONSORTIUM = Consortium.default(3)
 TOPOLOGY = Topology.of(CONSORTIUM, {name: 20_000 + index for index, name in enumerate(local_ports(CONSORTIUM))})

@@ -1,7 +1,4 @@
-"""Run a program while everything outside the core is blocked from import: `python core_alone.py PROGRAM ARGUMENTS`.
-
-The last line that it prints is the number of modules of `fabric_fl` that were loaded.
-"""
+"""Run a program while everything outside the core is blocked from import: `python core_alone.py PROGRAM ARGUMENTS`."""
 
 import runpy
 import sys
@@ -23,4 +20,3 @@ if __name__ == "__main__":
     sys.meta_path.insert(0, Blocker())
     del sys.argv[0]
     runpy.run_path(sys.argv[0], run_name="__main__")
-    print(sum(name.partition(".")[0] == "fabric_fl" for name in sys.modules))

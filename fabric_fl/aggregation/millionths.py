@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
+from fl_chaincode.canonical import H
 from fl_chaincode.training import metric_digits
 
 CAP = metric_digits.CAP
@@ -14,7 +15,10 @@ NUM_EXAMPLES = "num_examples"
 """Key for the number of examples that a validator evaluated. It is stored with the metrics, also in millionths."""
 
 UNRELATED = "unrelated."
-"""Prefix of the keys that are no metrics, but findings about an update; see `unrelated_key` and `overlong_key`."""
+"""Prefix of the keys that are no metrics, such as `unrelated_key`. Jobs of 0.4.0 would show any other key as one."""
+
+COLUMN_SET, COLUMN_ORDER = f"{UNRELATED}columns", f"{UNRELATED}column-order"
+"""Keys for the checksums of a validator's column names, sorted and as they come; see `column_checksums`."""
 
 ERROR_METRICS = ("loss", "mae", "rmse")
 """Metrics that measure a model's error. All other metrics are proportions between 0 and 1."""
@@ -31,11 +35,14 @@ def unrelated_key(trainers: Sequence[str], msp_id: str) -> str:
 
 
 def overlong_key(trainers: Sequence[str], msp_id: str) -> str:
-    """Return the key among a validator's metrics for the length of an overlong update, in per cent of the usual one.
-
-    It begins with `UNRELATED`, because jobs of 0.4.0 would show any other key as a metric.
-    """
+    """Return the key among a validator's metrics for the length of an overlong update, in per cent of the usual."""
     return f"{UNRELATED}overlong.{trainers.index(msp_id)}"
+
+
+def column_checksums(task: str, columns: Sequence[str]) -> dict[str, int]:
+    """Return the entries among a validator's metrics by which members compare their columns; none without names."""
+    orders = {COLUMN_SET: sorted(columns), COLUMN_ORDER: columns} if columns else {}
+    return {key: int(H("fl/columns/v1", task, *names)[:9], 16) for key, names in orders.items()}
 
 
 def millionths(value: float) -> int:

@@ -54,10 +54,11 @@ class ProgressBar(Protocol):
 
 @dataclass(frozen=True)
 class RunOptions:
-    """The options of one job. All but `on_status` are arguments of `Participant.run`, which describes them.
+    """The options of one job. The others are arguments of `Participant.run`, which describes them.
 
     Attributes:
         on_status: Called with the task's status between the job's steps, and once more after the last step.
+        columns: The names of the features' columns in their order, if the data are a DataFrame with labels.
     """
 
     stop: threading.Event | None = None
@@ -67,6 +68,7 @@ class RunOptions:
     approval: str | None = None
     on_status: Callable[[TaskStatus], None] | None = None
     public_seed: bool = False
+    columns: tuple[str, ...] = ()
 
     @property
     def is_stopped(self) -> bool:

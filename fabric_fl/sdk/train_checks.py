@@ -37,6 +37,15 @@ def require_stop_signal(stop: object) -> None:
         )
 
 
+def columns_of(data: Any) -> tuple[str, ...]:
+    """Return the column names of a pair (features, labels) whose features are a DataFrame; none for other data."""
+    return tuple(map(str, getattr(data[0], "columns", ()))) if _is_pair(data) else ()
+
+
+def _is_pair(data: Any) -> bool:
+    return isinstance(data, tuple | list) and len(data) in (2, 3)  # A third part has the examples' weights.
+
+
 def require_same_columns(data: Mapping[str, Any]) -> None:
     """Reject DataFrames that have a column in different positions, and warn of columns with different names.
 
@@ -46,7 +55,7 @@ def require_same_columns(data: Mapping[str, Any]) -> None:
     Raises:
         DataError: A column is in different positions (FL-DATA-SHAPE).
     """
-    pairs = {name: pair for name, pair in data.items() if isinstance(pair, tuple | list) and len(pair) in (2, 3)}
+    pairs = {name: pair for name, pair in data.items() if _is_pair(pair)}
     for side in (0, 1):
         headers = [(name, list(pair[side].columns)) for name, pair in pairs.items() if hasattr(pair[side], "columns")]
         for name, own in headers[1:]:

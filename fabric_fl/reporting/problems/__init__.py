@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from fabric_fl.ledger import FLLedger
+from fabric_fl.reporting.problems.columns import column_order
 from fabric_fl.reporting.problems.evidence import Evidence
 from fabric_fl.reporting.problems.examples import many_examples
 from fabric_fl.reporting.problems.measurements import divergence, from_scores, misfit
@@ -24,6 +25,7 @@ _FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (
     left_out,
     overlong,
     many_examples,
+    column_order,
     from_scores,
     misfit,
     divergence,

@@ -3,11 +3,14 @@
 import pickle
 from concurrent.futures import ThreadPoolExecutor
 
+import numpy as np
+import pandas as pd
 import pytest
 from mistaken_members import create, evaluate, fit, initial, records, renumbered, reversing_in, train
 from network_in_memory import NAMES, network_in_memory
 
 from fabric_fl.jobs.problem_notices import ProblemWatches
+from fabric_fl.learning import describe_mlp
 from fabric_fl.reporting.problems import evidence, read_problems
 
 MASKED = {"masking": {"groups": 1}}
@@ -100,6 +103,29 @@ def test_under_masks_every_job_names_a_member_with_other_labels_while_the_task_r
     assert about(by_third_model, "t, about your organisation: Model ")
     assert (problem.kind, problem.command) == ("misfit", "fabric-fl task next t t-2 --best")
     assert "Keep the same members" in str(problem)
+
+
+@pytest.mark.parametrize("fields", [{}, MASKED], ids=["plain", "masked"])
+@pytest.mark.parametrize(
+    ("orders", "findings"),
+    [
+        (("abc", "abc", "abc"), []),
+        (("abc", "abc", "abd"), []),
+        (("abc", "abc", "bac"), ["East has the same columns as North and South, but in another order."]),
+        (("abc", "xyz", "bac"), ["The DataFrames of North and East have the same columns in different orders."]),
+    ],
+)
+def test_separate_jobs_compare_the_order_of_their_dataframes_columns(network, fields, orders, findings):
+    said, rng = as_separate_jobs(network), np.random.default_rng(0)
+    data = [(pd.DataFrame(rng.normal(size=(50, 3)), columns=list(order)), np.arange(50) % 2) for order in orders]
+    network["North"].create_task("t", describe_mlp([3, 1]), rounds=2, min_updates=3, **fields)
+
+    with ThreadPoolExecutor(3) as pool:
+        result, *_ = pool.map(lambda name, own: network[name].train("t", own, holdout=0.2), NAMES, data)
+
+    assert [problem.finding for problem in result.problems if problem.kind == "column-order"] == findings
+    assert [len(about(notices, "the same columns")) for notices in said.values()] == [len(findings)] * 3
+    assert set(result.history[0]["validators"]["North"]) <= {"loss", "accuracy", "examples"}
 
 
 def test_a_member_with_two_problems_gets_one_command(network, said):

@@ -87,12 +87,18 @@ class SignOfLife:
         _running.discard(self)
 
     @contextmanager
-    def step(self) -> Iterator[None]:
+    def step(self, *, keeps_mark: bool = False) -> Iterator[None]:
         """Count the `with` block as work if it lasts, and lasts clearly longer than a step that has just failed.
 
         A job that retries a store which it cannot reach is thus not taken for one at work.
+
+        Args:
+            keeps_mark: Whether the others are to see no new step. Training in the background spans many steps, and
+                they could otherwise not tell when a hung job has been started again.
         """
-        self._step_since, self._step_mark = time.monotonic(), _random_half()
+        self._step_since = time.monotonic()
+        if not keeps_mark:
+            self._step_mark = _random_half()
         try:
             yield
         except Exception:

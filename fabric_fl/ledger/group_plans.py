@@ -17,6 +17,11 @@ def fewest_updates(sizes: Iterable[int], needed: int) -> int:
     return max(sum(ascending[:needed]), sum(ascending[::-1][: needed - 1]) + 1)
 
 
+def has_former_default(task: Task) -> bool:
+    """Return whether a task with several groups needs a majority of its trainers, as it did by default until 0.4.0."""
+    return len(task.groups) > 1 and task.min_updates == task.k // 2 + 1
+
+
 def can_go_on_without(task: Task, absent: Collection[str]) -> bool:
     """Return whether the groups that have none of the `absent` trainers are enough for a model."""
     whole = [group for group in task.groups if set(group).isdisjoint(absent)]

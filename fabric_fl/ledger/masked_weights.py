@@ -122,12 +122,14 @@ class MaskedTasks:
     ) -> tuple[str, ...]:
         """Return the partners of departing trainers, if the next task `name` would reveal an update with them.
 
-        Only a task with an intact group can continue without them. A partner that `including` names trains anyway.
+        The task can continue without them only if its intact groups are enough for its aggregation rule. A partner that
+        `including` names trains anyway.
         """
         trainers = {*task.trainers, *including} - set(without)
         intact = intact_groups(task, trainers)
         partners = tuple(sorted(trainers.difference(including, *intact)))
-        return partners if intact and partners and self.exposed_by_next(task, name, trainers) else ()
+        can_sit_out = partners and len(intact) >= task.aggregation.groups
+        return partners if can_sit_out and self.exposed_by_next(task, name, trainers) else ()
 
     def approximately_exposed(self, task: Task) -> tuple[ExposedUpdate, ...]:
         """Return the members' updates that a differencing attack could estimate, but not compute exactly.

@@ -101,7 +101,8 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
             lines += ["Members read only the combined totals.", *(f"{capitalised(it)}." for it in analysis.reveals())]
         else:
             lines.append(f"Updates are masked in {groups}: no single organisation can read another's update.")
-        if trainers // task["masking"]["groups"] == MIN_GROUP_SIZE:
+        sizes = map(len, task["masking"].get("members") or ())
+        if min(sizes, default=trainers // task["masking"]["groups"]) == MIN_GROUP_SIZE:
             lines.append("In a group of three, any two together can read what the third one sends.")
     elif readers:
         lines.append("Validators can read each update, but not the records.")

@@ -12,7 +12,7 @@ from typing import Any
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.ledger.group_plans import fewest_updates, next_groups
+from fabric_fl.ledger.group_plans import fewest_updates, has_former_default, next_groups
 from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Lengths, Task
@@ -100,8 +100,8 @@ def _masking_fields(task: Task, trainers: list[str]) -> dict[str, Any]:
     if groups != assign_stable_groups(trainers, len(groups)):  # Earlier releases cannot read the field.
         masking["members"] = [list(group) for group in groups]
     least = fewest_updates(map(len, groups), needed)
-    if task.min_updates > fewest_updates(map(len, task.groups), needed):  # The creator has asked for more.
-        least = max(least, task.min_updates)
+    if task.min_updates > fewest_updates(map(len, task.groups), needed) and not has_former_default(task):
+        least = max(least, task.min_updates)  # The creator has asked for more.
     return {"masking": masking, "k": len(trainers), "min_updates": min(least, len(trainers))}
 
 

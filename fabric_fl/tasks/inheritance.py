@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from fabric_fl.ledger.group_plans import has_former_default
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
 from fl_chaincode.specification import SETTINGS, narrow_bits
@@ -49,7 +50,7 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     is_listed = earlier.masking is not None and earlier.masking.members is not None
     has_same_sizes = are_same if is_listed else len(given["trainers"]) == len(earlier.trainers)
     if has_same_sizes and not changed & {"masking", "aggregation", "k"}:
-        names += ["k", "min_updates"]
+        names += ["k"] if has_former_default(earlier) else ["k", "min_updates"]
     fields = {name: record[name] for name in names if record.get(name) is not None and name not in turned_off}
     if "masking" in fields and not are_same:  # The listed groups are those of other trainers.
         fields["masking"].pop("members", None)

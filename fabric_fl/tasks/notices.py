@@ -51,7 +51,10 @@ def absence_notice(task: Task, *, in_form: bool = False) -> str:
         return ""
     if survived := absences_survived(task):
         members = "one member is" if survived == 1 else f"up to {in_words(survived)} members are"
-        return f"{task.id} goes on while {members} missing. The rest of a missing member's group sits out, too."
+        return (
+            f"Once all trainers have joined, {task.id} goes on while {members} missing. The rest of a missing "
+            "member's group sits out, too."
+        )
     waits, count = f"{task.id} survives no absence: it waits while one member is missing.", len(task.trainers)
     if len(task.validators) == task.q:
         waits += " It needs all its validators (`q`)."

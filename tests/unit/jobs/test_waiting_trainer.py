@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 from organisations import ORGANISATIONS, TASK, Consortium, patients
 
 from fabric_fl.aggregation import ModelBlob
+from fabric_fl.jobs.signs_of_life import SignOfLife
 from fabric_fl.learning import NumpyTrainer, TrainingTask
 
 
@@ -30,3 +32,18 @@ def test_an_organisation_validates_while_its_trainer_waits(tmp_path: Path) -> No
     consortium.run(participants)
 
     assert consortium.ledgers["Org1MSP"].model(TASK, 1).included == ("Org1MSP", "Org2MSP")
+
+
+def test_a_job_that_trains_in_the_background_keeps_one_mark_so_that_a_restart_shows(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    marks: dict[SignOfLife, set[bytes]] = {}
+    monkeypatch.setattr(SignOfLife, "note_work", lambda sign: marks.setdefault(sign, set()).add(sign._step_mark))
+    consortium = Consortium(tmp_path)
+    consortium.create_task(q=3, k=3, min_updates=2, rounds=1)
+    participants = [consortium.participant(name) for name in ORGANISATIONS]
+    participants[2]._member.trainer = WaitingTrainer(consortium)
+
+    consortium.run(participants)
+
+    assert [sign._store for sign, seen in marks.items() if len(seen) == 1] == [participants[2]._member.store]

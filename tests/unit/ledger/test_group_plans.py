@@ -12,6 +12,7 @@ import fabric_fl as fl
 from fabric_fl.ledger.differencing import ExposureError
 from fabric_fl.ledger.group_plans import absences_survived
 from fabric_fl.reporting.series_names import consequence
+from fabric_fl.reporting.task_text import sentences
 from fabric_fl.tasks.notices import absence_notice
 from fabric_fl.tasks.taskfields import with_defaults
 from fabric_fl.workspace.actions import continue_task
@@ -69,6 +70,16 @@ def test_a_repeated_call_returns_the_task_that_got_the_earlier_default(me):
     earlier = create(me, 6, 2, min_updates=4)
 
     assert create(me, 6, 2) == earlier
+
+
+@pytest.mark.parametrize(("before", "after"), [(4, 3), (6, 6)], ids=["the earlier default", "the creator's choice"])
+def test_a_task_that_continues_another_keeps_its_min_updates_unless_that_is_the_earlier_default(me, before, after):
+    create(me, 6, 2, min_updates=before)
+    inherited = me.create_task("stored", {"from": "t"}, min_updates=before)
+
+    assert me.create_task("more", {"from": "t"}).min_updates == after
+    assert continue_task(me, "t", "t-2").record.min_updates == after
+    assert me.create_task("stored", {"from": "t"}) == inherited
 
 
 @pytest.mark.parametrize(
@@ -143,6 +154,22 @@ def test_after_any_departure_the_next_task_reveals_only_sums_that_the_first_has_
         assert following.groups == tuple(group for group in task.groups if gone not in group)
 
 
+def test_a_task_that_one_member_never_joins_is_continued_with_all_the_others(me):
+    task = create(me, 9, 3)
+
+    assert continue_task(me, "t", "t-2", without=task.trainers[:1]).record.trainers == task.trainers[1:]
+
+
+def test_partners_do_not_sit_out_if_the_aggregation_rule_needs_their_group(me):
+    task = begin(me, create(me, 12, 3, aggregation={"rule": "median"}))
+    gone = task.trainers[:1]
+
+    assert consequence(me.ledger, task, "t-2", gone).discloses
+    with pytest.raises(ExposureError):
+        continue_task(me, "t", "t-2", without=gone)
+    assert len(continue_task(me, "t", "t-2", without=gone, accept="revealed-update").record.groups) == 3
+
+
 def test_the_same_trainers_keep_their_groups_in_every_kind_of_next_task(me):
     task = begin(me, create(me, 12, 4))
     second = begin(me, continue_task(me, "t", "t-2", without=[task.groups[0][0]]).record)
@@ -183,6 +210,13 @@ def test_partners_train_on_with_enough_newcomers_or_if_the_exposure_is_accepted(
 def test_listed_groups_must_have_every_trainer_once_and_three_members_each(me, members, why):
     with pytest.raises(fl.FabricFLError, match=why):
         me.create_task("t", fl.weights_of(MODEL), trainers=trainers(6), masking={"members": members})
+
+
+def test_a_listed_group_of_three_gets_the_warning_although_the_other_is_larger(me):
+    groups = [trainers(8)[:3], trainers(8)[3:]]
+    task = me.create_task("t", fl.weights_of(MODEL), trainers=trainers(8), masking={"members": groups})
+
+    assert "In a group of three, any two together can read what the third one sends." in sentences(task.to_json())
 
 
 def test_an_approval_does_not_cover_other_groups(me):

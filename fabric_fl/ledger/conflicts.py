@@ -21,7 +21,8 @@ from hlf.protoutil import TRANSACTIONS_FILTER, MalformedMessage, unpack_envelope
 
 _log = logging.getLogger(__name__)
 _USUAL_CONFLICTS = 3  # Honest members cause a few, as when all join a task at once. Their writers are not looked up.
-_SAME_WRITER = 3  # An organisation is named once it has caused so many further conflicts of one call.
+_SAME_WRITER = 3  # An organisation is named once it has caused so many further conflicts of one call, on one key.
+_PROGRESS = ("rounds:Seal", "rounds:Commit", "rounds:Abort", "rounds:Settle")  # These advance a task; nobody is blamed.
 _BLOCKS = 30  # The write that has invalidated a transaction is looked for in so many blocks before it.
 
 
@@ -65,7 +66,7 @@ class LostConflicts:
     def __init__(self, function: str, find_write: WriteFinder | None) -> None:
         self._function, self._find_write = function, find_write
         self._lost = 0
-        self._writers: Counter[str] = Counter()
+        self._writers: Counter[tuple[str, str]] = Counter()
         self._repeated: ConflictingWrite | None = None
 
     def explained(self, error: GatewayError) -> GatewayError:
@@ -75,10 +76,11 @@ class LostConflicts:
         self._lost += 1
         if self._repeated is not None:
             return RepeatedConflictError(error.status, self._function, self._repeated)
-        if self._lost <= _USUAL_CONFLICTS or (write := self._find_write(error.status)) is None:
+        write = self._find_write(error.status) if self._lost > _USUAL_CONFLICTS else None
+        if write is None or write.function in _PROGRESS:
             return error
-        self._writers[write.msp_id] += 1
-        if self._writers[write.msp_id] < _SAME_WRITER:
+        self._writers[write.msp_id, write.key] += 1
+        if self._writers[write.msp_id, write.key] < _SAME_WRITER:
             return error
         self._repeated = write
         named = RepeatedConflictError(error.status, self._function, write)

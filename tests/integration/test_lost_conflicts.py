@@ -26,6 +26,14 @@ def without_transaction(message: str) -> str:
     return re.sub(r" \(transaction [0-9a-f]{64}\)", "", message)
 
 
+class NineRetries:
+    def __init__(self, _seconds: float) -> None:
+        self._left = iter(range(9))
+
+    def wait(self) -> bool:
+        return next(self._left, None) is not None
+
+
 @pytest.fixture
 def tasks() -> Iterator[Tasks]:
     """A task whose first round two of three have voted to abort."""
@@ -49,13 +57,6 @@ def interfere(tasks: Tasks, monkeypatch: pytest.MonkeyPatch) -> Callable[[int], 
             tasks.ledgers["Org2MSP"].publish_store(f"https://x{left[0]}.example")  # a later write that does no harm
         return submit(transaction, backoff)
 
-    class NineRetries:
-        def __init__(self, _seconds: float) -> None:
-            self._left = iter(range(9))
-
-        def wait(self) -> bool:
-            return next(self._left, None) is not None
-
     monkeypatch.setattr(retry, "submit_until_committed", overtaken)
     monkeypatch.setattr(transport, "Backoff", NineRetries)
     return lambda times: left.__setitem__(0, times)
@@ -67,6 +68,23 @@ def test_a_call_warns_once_if_one_organisation_causes_more_than_a_few(tasks, int
     with caplog.at_level(logging.WARNING):
         assert tasks.ledgers["Org1MSP"].abort("t", 1).status == "aborted"
     assert [*map(without_transaction, caplog.messages)] == warnings
+
+
+def test_an_organisation_that_only_ends_rounds_is_not_named(tasks, monkeypatch, caplog):
+    numbers, submit = iter(range(1, 9)), retry.submit_until_committed
+
+    def overtaken(transaction, backoff):
+        if b'"validators":["Org1MSP"]' in transaction.result and (number := next(numbers, None)):
+            for msp_id in ORGANISATIONS[:2]:
+                tasks.ledgers[msp_id].vote("t", number, "abort", 0)
+            tasks.ledgers["Org2MSP"].abort("t", number)
+        return submit(transaction, backoff)
+
+    monkeypatch.setattr(retry, "submit_until_committed", overtaken)
+    monkeypatch.setattr(transport, "Backoff", NineRetries)
+    with caplog.at_level(logging.WARNING):
+        tasks.ledgers["Org1MSP"].elect("t", 0, ["Org1MSP"], 1)
+    assert (tasks.ledgers["Org1MSP"].head("t").round, caplog.messages) == (9, [])
 
 
 def test_a_job_that_waits_for_the_ledger_says_whose_writes_it_waits_for(tasks, interfere):

@@ -14,11 +14,22 @@ from itertools import chain
 from fabric_fl._text import count_of
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.ledger.records import RecordVersion
 from fabric_fl.reporting.visibility import who_reads
 from fl_chaincode.codec import Record
-from fl_chaincode.records import Budget, Declaration, Exchange, Opening, Participant, Reveal, Task, Validation
+from fl_chaincode.records import (
+    Budget,
+    ChangedProfile,
+    Declaration,
+    Exchange,
+    Opening,
+    Participant,
+    Reveal,
+    Task,
+    Validation,
+)
 
 EVERYBODY = "all members"
 _UNCOUNTED = "of a model on records that were held out"
@@ -140,12 +151,23 @@ def format_span(span: Span | None) -> str:
 def _write_times(ledger: FLLedger, record: Record) -> Iterator[int]:
     """Yield the times (ms since 1970) when a ledger record was created or its name, description or contact changed."""
     previous: tuple[object, ...] | None = None
-    for version in reversed([*ledger.history(record.key)]):
+    later = _later_profiles(ledger, record.msp_id) if isinstance(record, Participant) else []
+    for version in reversed([*later, *ledger.history(record.key)]):
         about = version.record or {}
         current = tuple(about.get(field) for field in ("name", "description", "contact"))
         if current != previous:
             yield version.timestamp_ms
         previous = current
+
+
+def _later_profiles(ledger: FLLedger, msp_id: str) -> list[RecordVersion]:
+    """Return the changes of a profile that are stored apart from the participant record, the newest first."""
+    try:
+        return [*ledger.history(ChangedProfile.key_of(msp_id))]
+    except LedgerRefused as refusal:
+        if refusal.code != "FL-RECORD-UNKNOWN":
+            raise
+        return []
 
 
 def _disclosure(

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import pytest
 from contract_scenario import ORG1, ORG2, TASK, Scenario, argument, caller
+from every_call import call_everything
 from functions import WRITING
+from market_scenario import Market
 from soaking import SOAKING, times
 from specifications import ORGANISATIONS
 from troublemaker import Troublemaker, parsed
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fl_chaincode import FLError
+from fl_chaincode.record_types import KINDS
 from fl_chaincode.records import SUSPENDED
+from fl_chaincode.routes import FUNCTIONS
 
 pytestmark = pytest.mark.soak
 
@@ -139,7 +144,7 @@ def test_the_others_commit_the_next_model_and_can_dismiss_the_troublemaker(contr
     consortium.dismiss()
 
 
-@pytest.mark.parametrize("seed", range(times(1, 10)))
+@pytest.mark.parametrize("seed", range(times(2, 10)))  # With seed 1, the member also withdraws.
 @pytest.mark.parametrize("members", [3, 5])
 @pytest.mark.parametrize("kind", ["suspend", "dismiss"])
 def test_a_motion_is_carried_against_a_member_that_has_all_its_calls_left(kind, members, seed):
@@ -148,3 +153,31 @@ def test_a_motion_is_carried_against_a_member_that_has_all_its_calls_left(kind, 
     assert consortium.read("participants:Read", consortium.other)["status"] in (SUSPENDED, "withdrawn")
     consortium.attempts = SUSPENDED_ATTEMPTS
     consortium.train()
+
+
+def test_only_known_functions_write_what_a_decision_reads_and_outlast_a_suspension():
+    """The troublemaker finds no valid arguments for a function that needs other records, such as an order."""
+    read, written = defaultdict(set), defaultdict(set)
+
+    def kinds(keys: Iterable[str]) -> set[str]:
+        return {kind for kind in KINDS for key in keys if f"{key}/".startswith(f"{kind}/")}
+
+    class Watched(Market):
+        def call(self, who: Any, function: str, *arguments: Any) -> Any:
+            answer = super().call(who, function, *arguments)
+            read[function] |= kinds(self.last.state.reads)
+            written[function] |= kinds(self.last.state.writes)
+            return answer
+
+    market = Watched(4)
+    call_everything(market)
+    market.carry("suspend", ORG2, "out")
+    assert {function for function in written if written[function]} == set(WRITING)
+
+    def writers(*deciding: str) -> set[str]:
+        return {function for function in WRITING if any(written[function] & read[each] for each in deciding)}
+
+    own_record = {*functions_of("participants")}
+    assert writers("consortium:Vote") == {*functions_of("consortium"), *own_record}
+    lasting = {function for function in writers(*DECIDING) if not FUNCTIONS[function].active}
+    assert lasting == {"consortium:Init", "declarations:Revoke", *own_record, *DECIDING} - {"consortium:Vote"}

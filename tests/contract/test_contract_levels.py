@@ -253,6 +253,16 @@ def test_clients_open_a_new_motion_to_freeze_or_release_the_tokens_of_a_member_t
     assert all(each.carried for each in subject.motions())
 
 
+def test_a_dismissed_member_whose_tokens_were_released_is_dismissed_again_and_keeps_them():
+    *others, subject = clients(3)
+    for kind in ("suspend", "dismiss", "reinstate"):
+        decide(others, kind, ORG3)
+    assert subject.participant(ORG3).status == "active"
+    decide(others, "dismiss", ORG3)
+    assert subject.participant(ORG3).status == "suspended"
+    assert subject.approve("a", ORG1, 1, expected=0).amount == 1
+
+
 def test_a_suspension_from_before_the_upgrade_stays_in_force_after_a_withdrawal():
     scenario = after(Earlier(4), "suspend")
     assert scenario.endorse(ORG3, "participants:Withdraw").outcome.payload.count(b'"suspended_by":null') == 1

@@ -146,11 +146,11 @@ def _refuse_second_request(ledger: FLLedger, to: str, amount: int, request_id: s
     equal = {each.request_id: each for each in ledger.records(Issue) if (each.to, each.amount) == (to, amount)}
     for each in equal.values():
         if request_id not in equal and not each.issued and ledger.consortium().is_majority(each.votes):
+            again = command_line("tokens", "issue", to, str(amount), "--request-id", each.request_id)
             raise FabricFLError(
                 f"a majority has agreed to these tokens already, in the request {each.request_id}",
                 code="FL-TOKEN-REQUESTED",
-                remedy=f"Agree to it again, which issues them: `fabric-fl tokens issue {to} {amount} --request-id "
-                f"{each.request_id}`.",
+                remedy=f"Agree to it again, which issues them: `{again}`.",
             )
 
 

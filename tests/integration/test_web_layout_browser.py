@@ -167,6 +167,7 @@ def test_a_chart_shows_its_values_for_pointer_and_keyboard(pages, window):
     page = window.new_page()
     page.goto(f"{pages.url}/tasks/heart")
     chart, told, newest = page.locator("svg.chart").first, page.locator("figure output").first, "Round 40"
+    chart.scroll_into_view_if_needed()
     box = chart.bounding_box()
 
     assert told.text_content() == newest

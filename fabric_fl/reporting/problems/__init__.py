@@ -19,7 +19,7 @@ from fabric_fl.reporting.problems.updates import left_out
 
 __all__ = ["KINDS", "METRIC_HELP", "Evidence", "TaskProblem", "current_by_kind", "read_problems", "task_problems"]
 
-METRIC_HELP = "Current problems of a running task, which `fabric-fl task show` explains."
+METRIC_HELP = "Current problems of a running task, which `fabric-fl task show TASK` explains."
 
 _FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (
     left_out,

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from statistics import median_low
 
-from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.ledger.display_names import called
 from fabric_fl.reporting.problems.evidence import Evidence
 from fabric_fl.reporting.problems.problem import TaskProblem
@@ -43,6 +42,8 @@ def _shares(task: Task, examples: Mapping[str, int]) -> dict[str, float]:
 
     Under masks, the rule weights whole groups, and within a group the numbers of examples count in full.
     """
+    from fabric_fl.aggregation.rule_table import robust_rule  # It loads numpy, for which `task show` should not wait.
+
     rule = robust_rule(task.aggregation.to_json())
     if not rule.weighted and task.masking is None:
         return {}

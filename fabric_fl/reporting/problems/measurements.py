@@ -8,7 +8,6 @@ from statistics import NormalDist, median_high
 
 from fabric_fl._command_text import command_line
 from fabric_fl.aggregation.millionths import is_capped
-from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.ledger.display_names import all_of, called
 from fabric_fl.reporting.best_model import best_of, has_diverged
 from fabric_fl.reporting.history import Figures
@@ -132,6 +131,8 @@ def divergence(evidence: Evidence) -> Iterator[TaskProblem]:
 
 def _with_step_back(evidence: Evidence, problem: TaskProblem) -> TaskProblem:
     """Add to a problem how to correct its members' data, and the command that continues from the best model."""
+    from fabric_fl.aggregation.rule_table import robust_rule  # It loads numpy, for which `task show` should not wait.
+
     task, members = evidence.task, problem.members
     correct = all_of(members) + " can check the data and, while the task runs, restart the job with a correction."
     if task.masking is not None:

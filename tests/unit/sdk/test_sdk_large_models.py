@@ -8,6 +8,7 @@ import pytest
 from network_in_memory import NAMES, network_in_memory
 
 from fabric_fl import FabricFLError, weights_of
+from fabric_fl.aggregation import encode
 from fabric_fl.learning import describe_mlp
 from fabric_fl.tasks.continuation import next_task
 from fabric_fl.tasks.notices import large_model_notice, task_notices
@@ -74,8 +75,8 @@ def test_a_continued_task_keeps_narrow_updates_in_the_width_that_suits_its_maski
     later = [north.create_task(name, {"from": "sixteen"}, accept=True, **fields) for name, fields in changes.items()]
 
     assert [task.bits for task in (masked, *later)] == [16, 16, 8, None]
-    head = north.ledger.head("sixteen")
-    assert [next_task(masked, head, b"", "next", plain=plain).spec["bits"] for plain in (False, True)] == [16, 8]
+    head, newest = north.ledger.head("sixteen"), encode(north.latest("sixteen").weights)
+    assert [next_task(masked, head, newest, "next", plain=plain).spec["bits"] for plain in (False, True)] == [16, 8]
 
 
 @pytest.mark.parametrize("fields", [{"bits": 8}, {"bits": 16, "masking": True}], ids=["8", "16"])

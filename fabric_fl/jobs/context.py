@@ -54,7 +54,7 @@ class ProgressBar(Protocol):
 
 @dataclass(frozen=True)
 class RunOptions:
-    """The options of one job. The others are arguments of `Participant.run`, which describes them.
+    """The options of one job. `Participant.run` describes those that are not listed here.
 
     Attributes:
         on_status: Called with the task's status between the job's steps, and once more after the last step.

@@ -47,7 +47,7 @@ def with_guard(
 
 
 def inherited_choice(earlier: Task, spec: Mapping[str, Any]) -> bool | None:
-    """Return whether a task that continues another has the guard; None if masks left the earlier one no choice."""
+    """Return whether a task that continues another has the guard; None, the default, after a masked task."""
     if earlier.guard is None:
         return None if earlier.masking else False
     return _is_possible(spec) and (earlier.privacy is not None or not spec.get("privacy"))

@@ -13,7 +13,7 @@ from fl_chaincode.specification import GUARD_RULE, GuardSpec
 
 
 class LengthCheck:
-    """Has the updates of each round measured, and reports overlong ones that the ledger does not list.
+    """Adds the guard to each round's aggregation and, in a task without one, reports overlong updates itself.
 
     Without a guard, the ledger has no usual length, so this job remembers its own from the round in which it started.
     """

@@ -1,7 +1,7 @@
 """Time the bare training steps on all cores, as a lower bound on the time that any framework needs.
 
 Each core has a process with one thread, which needs less processor time than any sharing of a step among threads.
-Its steps run in one compiled loop, with fabric-fl's faster convolutions and settings of oneDNN.
+Its steps run in one compiled loop, with fabric-fl's settings of oneDNN.
 Imports, reading the images and compiling are not timed.
 """
 
@@ -35,13 +35,10 @@ def _share(run: Run, cores: int, start: Any) -> float:
     os.environ["TF_MKL_OPTIMIZE_PRIMITIVE_MEMUSE"] = "0"
     import tensorflow as tf
 
-    from fabric_fl.learning.tff.convolutions import with_faster_convolutions
-
     tf.config.threading.set_intra_op_parallelism_threads(1)
     tf.config.threading.set_inter_op_parallelism_threads(1)
     x, y = (tf.constant(np.concatenate(arrays)) for arrays in zip(*run.examples()[0].values(), strict=True))
     model, loss = data.network(run.seed), tf.keras.losses.SparseCategoricalCrossentropy()
-    predict = with_faster_convolutions(model)
     optimizer = tf.keras.optimizers.legacy.SGD(data.LEARNING_RATE, momentum=data.MOMENTUM)  # one fused operation
 
     @tf.function(input_signature=[tf.TensorSpec((None, data.BATCH_SIZE), tf.int64)])
@@ -49,7 +46,7 @@ def _share(run: Run, cores: int, start: Any) -> float:
         """Take one optimiser step for each batch of image indices."""
         for rows in batches:
             with tf.GradientTape() as tape:
-                value = loss(tf.gather(y, rows), predict(tf.gather(x, rows), training=True))
+                value = loss(tf.gather(y, rows), model(tf.gather(x, rows), training=True))
             optimizer.apply_gradients(zip(tape.gradient(value, model.weights), model.weights, strict=True))
 
     steps = run.rounds * len(y) // (data.BATCH_SIZE * cores)

@@ -7,7 +7,7 @@ constraints of weights.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -87,17 +87,13 @@ class ClientUpdate:
         like_tff: The model's input spec, if the results must be bit-identical to TensorFlow Federated's own client
             training. The model then runs in separate functions, which TensorFlow optimises differently from a single
             graph. None is faster, and lets plain SGD update the weights in place; see `descend`.
-        predict: A function that computes the same as calling the model, and is used instead.
     """
 
-    def __init__(
-        self, keras_model: Any, task: TrainingTask, like_tff: Any = None, *, predict: Callable[..., Any] | None = None
-    ) -> None:
+    def __init__(self, keras_model: Any, task: TrainingTask, like_tff: Any = None) -> None:
         self.variables = list(keras_model.weights)
         self.trained = tuple(keras_model.trainable_variables)
         self.generators = _stateful_random_generators(keras_model)
         self._model = keras_model
-        self._predict = predict or keras_model
         self._loss = make_loss(task.loss)
         self._optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
         # TFF's wrapper runs layers and adds their losses in separate functions, which breaks activity regularisers.
@@ -126,7 +122,7 @@ class ClientUpdate:
             training: Whether layers such as dropout are to act.
         """
         x, y, *weights = examples
-        predictions = self._predict(x, training=training)
+        predictions = self._model(x, training=training)
         loss = self._loss(y_true=y, y_pred=predictions, sample_weight=weights[0] if weights else None)
         return tensorflow().add_n([loss, *self._model.losses]), predictions
 

@@ -73,7 +73,7 @@ class InProcess:
         self._memory = KeptMemory()
         self._model = keras_model
         self._weights = keras_model.weights
-        self._update = ClientUpdate(keras_model, task, predict=_faster_if_convolutional(keras_model))
+        self._update = ClientUpdate(keras_model, task)
         self._options = {name: tf.constant(value) for name, value in hyper_parameters(task).items()}
         self._interface = interface
         self._weighted = weighted
@@ -209,15 +209,6 @@ class InProcess:
         gradients = tape.gradient(loss, trained, unconnected_gradients=tf.UnconnectedGradients.ZERO)
         known = {id(variable): tf.convert_to_tensor(slope) for variable, slope in zip(trained, gradients, strict=True)}
         return [known.get(id(variable), tf.zeros(variable.shape)) for variable in self._weights]
-
-
-def _faster_if_convolutional(keras_model: Any) -> Any:
-    """Return `with_faster_convolutions(keras_model)`, but import its module only for a model with convolutions."""
-    if not any(isinstance(layer, tensorflow().keras.layers.Conv2D) for layer in keras_model.layers):
-        return keras_model
-    from fabric_fl.learning.tff.convolutions import with_faster_convolutions
-
-    return with_faster_convolutions(keras_model)
 
 
 def _batches(x: Array, y: Array, size: int) -> Iterator[tuple[int, tuple[Any, Any]]]:

@@ -35,7 +35,7 @@ from fabric_fl.aggregation.errors import WorkerError
 from hlf.osutil.portability import is_posix
 
 CHUNK_BYTES = 2**20
-WATCH_S = 0.5
+_WATCH_S = 0.5
 _PLAIN = (str, int, float, type(None))
 _outbox: SimpleQueue[tuple[Any, ...]] = SimpleQueue()  # Unlike a pipe, it can be used while garbage is collected.
 _inboxes: dict[int | None, SimpleQueue[Pickled]] = {None: SimpleQueue()}
@@ -136,7 +136,9 @@ def serve(pipe: Connection, parent: int, start_method: str | None) -> None:
         parent: The parent's process ID.
         start_method: How the parent's `multiprocessing` starts processes, if the user has chosen that.
     """
-    leave_terminal()
+    if is_posix():
+        os.setsid()  # Ctrl-C reaches only the parent, which decides what ends.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
     _schedule_as_batch()
     # The user's code may start processes as it would in the parent, as PyTorch's `DataLoader` does.
     multiprocessing.set_start_method(start_method, force=True)
@@ -146,24 +148,6 @@ def serve(pipe: Connection, parent: int, start_method: str | None) -> None:
     host = _Host()
     while True:
         _outbox.put(("outcome", host.answer(_inboxes[None].get())))
-
-
-def leave_terminal() -> None:
-    """Start a new session and process group, so that Ctrl-C reaches only the parent, which decides what ends."""
-    if is_posix():
-        os.setsid()
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-
-
-def preload(path: Sequence[str], directory: Path, modules: Sequence[str]) -> None:
-    """Import modules, or call each `module:function`, with the parent's `sys.path` and working directory."""
-    _look_in(path, directory)
-    for module in modules:
-        with suppress(Exception):  # The call that needs the module reports the error.
-            target = resolve_name(module)
-            if ":" in module:
-                target()
-    gc.freeze()  # Otherwise, each full collection walks through the libraries' objects.
 
 
 class _Host:
@@ -176,7 +160,14 @@ class _Host:
     def answer(self, request: Pickled) -> bytes:
         return outcome_of(lambda: self._run(*request.load()))
 
-    preload = staticmethod(preload)
+    def preload(self, path: Sequence[str], directory: Path, modules: Sequence[str]) -> None:
+        _look_in(path, directory)
+        for module in modules:
+            with suppress(Exception):  # The call that needs the module reports the error.
+                target = resolve_name(module)
+                if ":" in module:
+                    target()
+        gc.freeze()  # Otherwise, each full collection walks through the libraries' objects.
 
     def place(self, path: Sequence[str], directory: Path, key: int, pickled: Pickled) -> None:
         _look_in(path, directory)
@@ -223,7 +214,7 @@ def _fill_inboxes(pipe: Connection, parent: int) -> None:
     """Receive the parent's messages. When the parent has ended, end this process, even in the middle of a call."""
     try:
         while os.getppid() == parent:  # A fork of the parent would keep the pipe open.
-            if pipe.poll(WATCH_S):
+            if pipe.poll(_WATCH_S):
                 _deliver(*_receive(pipe))
     finally:  # The pipe is closed, or a message does not fit into the memory.
         kill_group(os.getpid())

@@ -29,9 +29,7 @@ _STAYING = ("module", "together")
 def start_workers(count: int, threads: int) -> list[Worker]:
     """Start workers and let them import the training libraries that this process has already imported."""
     loaded = [library for library in _LIBRARIES if library in sys.modules]
-    # TensorFlow may import Keras 3, whose PyTorch backend initialises CUDA. Forks could then not use the GPU.
-    can_share = "tensorflow" in loaded and "torch" not in loaded
-    workers = Worker.several(count, threads, _LIBRARIES["tensorflow"] if can_share else ())
+    workers = [Worker(threads) for _ in range(count)]
     for worker in workers:
         worker.preload(*(name for library in loaded for name in _LIBRARIES[library]))
     return workers

@@ -1,8 +1,7 @@
 """Worker processes that hold objects for this process, and run their methods.
 
 A call behaves like a local one: its errors, warnings, log records and printed text arrive in this process. loky starts
-the workers or their fork server, so the user's program is not imported again. cloudpickle sends functions from scripts
-and notebooks.
+the workers, so the user's program is not imported again. cloudpickle sends functions from scripts and notebooks.
 
 A pool would not do, because its calls may go to any process, and it replaces processes that grow. Pickles pass only
 through private pipes between a process and its own workers. Large arrays are read while they are sent, so no other
@@ -20,7 +19,7 @@ import sys
 import threading
 import warnings
 from collections import defaultdict
-from collections.abc import Callable, MutableMapping, Sequence
+from collections.abc import Callable, MutableMapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass
@@ -41,7 +40,6 @@ from loky.backend.process import LokyProcess
 from fabric_fl.aggregation.errors import WorkerError
 from fabric_fl.sdk import worker_process
 from fabric_fl.sdk.callback import Callback
-from fabric_fl.sdk.fork_server import ForkedProcess, fork_workers
 from fabric_fl.sdk.worker_process import CHUNK_BYTES, Pickled, outcome_of, send, value_of
 
 _THREAD_LIMITS = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "TF_NUM_INTRAOP_THREADS")
@@ -61,32 +59,18 @@ class Worker:
 
     Args:
         threads: The number of threads for each numerical library, unless the environment sets one.
-        forked: The pipe and the process from `fork_workers`. By default, a new process is started.
     """
 
-    def __init__(self, threads: int = 1, forked: tuple[Connection, ForkedProcess] | None = None) -> None:
-        self._environment = _environment(threads)
+    def __init__(self, threads: int = 1) -> None:
+        self._environment = dict.fromkeys(_THREAD_LIMITS, str(threads)) | _TENSORFLOW_SETTINGS | dict(os.environ)
         self._callbacks: WeakValueDictionary[int, Callback] = WeakValueDictionary()
         # Only this thread uses the pipe, so that Ctrl-C never leaves half a message in it.
         self._courier = ThreadPoolExecutor(1, "worker")
         self._lock = threading.Lock()
         self._is_closed = False
-        self._process: LokyProcess | ForkedProcess
-        self._pipe, self._process = forked or self._start()
-        self._is_running = True
+        self._start()
         # At the program's end, `multiprocessing` calls this before it waits for its processes.
         self._close_once = Finalize(None, self._close, exitpriority=0)
-
-    @classmethod
-    def several(cls, count: int, threads: int, shared: Sequence[str] = ()) -> list[Worker]:
-        """Start `count` workers. `threads` has the same meaning as for a single worker.
-
-        On Linux, two or more workers import the modules `shared` only once, as forks of a process that has them.
-        Otherwise `shared` is ignored.
-        """
-        if count > 1 and shared and sys.platform == "linux":
-            return [cls(threads, forked) for forked in fork_workers(count, shared, _environment(threads))]
-        return [cls(threads) for _ in range(count)]
 
     def preload(self, *modules: str) -> None:
         """Let the worker import modules, or call each `module:function`, without waiting. Failures are ignored."""
@@ -134,22 +118,19 @@ class Worker:
                 raise _closed_error()
             return self._courier.submit(self._exchange, request, may_restart=may_restart)
 
-    def _start(self) -> tuple[Connection, LokyProcess]:
-        pipe, other_end = multiprocessing.Pipe()
+    def _start(self) -> None:
+        self._pipe, other_end = multiprocessing.Pipe()
         arguments = (other_end, os.getpid(), multiprocessing.get_start_method(allow_none=True))
         with other_end:
-            process = LokyProcess(target=worker_process.serve, args=arguments, env=self._environment)
-            process.start()
-        return pipe, process
+            self._process = LokyProcess(target=worker_process.serve, args=arguments, env=self._environment)
+            self._process.start()
+        self._is_running = True
 
     def _kill(self) -> None:
         if self._is_running:
             self._is_running = False
             self._process.terminate()  # A process that is still starting has no group yet.
-            # A running fork's children were killed by `terminate`, and a dead fork's by the fork server. They are not
-            # killed again here, because another process may have the dead fork's ID by now.
-            if isinstance(self._process, LokyProcess):
-                worker_process.kill_group(self._process.pid)
+            worker_process.kill_group(self._process.pid)
             self._process.join()
 
     def _result(self, call: Future[bytes]) -> Any:
@@ -170,8 +151,7 @@ class Worker:
             if may_restart and not (self._is_closed or (self._is_running and self._process.is_alive())):
                 self._kill()
                 self._pipe.close()
-                self._pipe, self._process = self._start()
-                self._is_running = True
+                self._start()
         with suppress(OSError):  # If the process has died, `_receive` reports that.
             send(self._pipe, None, request)
         failures = []
@@ -266,10 +246,6 @@ class _ObjectPickler(_Pickler):
         return super().reducer_override(item)
 
 
-def _environment(threads: int) -> dict[str, str]:
-    return dict.fromkeys(_THREAD_LIMITS, str(threads)) | _TENSORFLOW_SETTINGS | dict(os.environ)
-
-
 def _set_aside_if_large(large: list[pickle.PickleBuffer], buffer: pickle.PickleBuffer) -> bool:
     """Add a large buffer to `large`. Return True for a small one, which is then copied into the pickle."""
     if buffer.raw().nbytes < CHUNK_BYTES:
@@ -278,7 +254,7 @@ def _set_aside_if_large(large: list[pickle.PickleBuffer], buffer: pickle.PickleB
     return False
 
 
-def _has_message(pipe: Connection, process: LokyProcess | ForkedProcess) -> bool:
+def _has_message(pipe: Connection, process: LokyProcess) -> bool:
     """Wait for a message; False if the process ends first. Its children may keep the pipe open."""
     while not pipe.poll(_POLL_S):
         if not process.is_alive():

@@ -1,6 +1,5 @@
 """A call in a worker process behaves like a local one, and the worker never outlives its parent."""
 
-import ctypes
 import functools
 import logging
 import multiprocessing
@@ -14,7 +13,7 @@ import traceback
 import tracemalloc
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 
 import numpy as np
@@ -23,22 +22,15 @@ import pytest
 from fabric_fl.aggregation import WorkerError
 from fabric_fl.learning import DataError
 from fabric_fl.sdk.callback import Callback
-from fabric_fl.sdk.worker_trainer import start_workers
 from fabric_fl.sdk.workers import Worker
 from hlf.osutil.polling import poll_until
 from hlf.osutil.portability import limit_memory
 
 
-@contextmanager
-def pair(*shared):
-    with ExitStack() as resources:
-        yield [resources.enter_context(closing(worker)) for worker in Worker.several(2, 1, shared)]
-
-
-@pytest.fixture(scope="module", params=[(), ("numpy.random",)], ids=["new", "forked"])
-def worker(request):
-    with pair(*request.param) as started:
-        yield started[0]
+@pytest.fixture(scope="module")
+def worker():
+    with closing(Worker()) as started:
+        yield started
 
 
 def run(worker, function, *arguments):
@@ -232,107 +224,6 @@ def test_a_dead_worker_is_reported_and_replaced():
         worker.place(1)
 
 
-forks = pytest.mark.skipif(sys.platform != "linux", reason="workers are forked only on Linux")
-
-
-@forks
-def test_forks_share_one_import_but_not_their_random_numbers(tmp_path, monkeypatch):
-    (tmp_path / "library.py").write_text("import os, numpy.random\nPID = os.getpid()")
-    monkeypatch.syspath_prepend(tmp_path)
-    with pair("library") as workers:
-        seen = [run(each, lambda: (sys.modules["library"].PID, os.getpid(), np.random.random())) for each in workers]
-    importers, pids, numbers = map(set, zip(*seen, strict=True))
-
-    assert (len(importers), len(pids), len(numbers)) == (1, 2, 2)
-    assert [pid for pid in (*importers, *pids) if Path(f"/proc/{pid}").exists()] == []
-
-
-@forks
-def test_a_dead_fork_is_reported_and_replaced_and_the_other_keeps_its_objects():
-    with pair("json") as (first, second):
-        kept = second.place([1])
-        with pytest.raises(WorkerError, match="with status 3"):
-            run(first, os._exit, 3)
-        assert (run(first, abs, -2), kept.call("copy")) == (2, [1])
-
-
-@forks
-def test_the_death_of_the_fork_server_is_reported_and_its_workers_are_replaced():
-    with pair("json") as (first, second):
-        pids = [run(each, os.getpid) for each in (first, second)]
-        with pytest.raises(WorkerError, match="by signal 9"):
-            run(first, lambda: os.kill(os.getppid(), signal.SIGKILL) or threading.Event().wait())
-        assert [run(each, abs, -2) for each in (first, second)] == [2, 2]
-        assert poll_until(lambda: not any(map(is_running, pids)), 0.05, 60)
-
-
-@forks
-def test_a_fork_that_holds_the_interpreter_lock_ends_when_the_fork_server_dies():
-    def kill_and_hold():
-        library = ctypes.PyDLL(None)  # Its calls keep the lock, so the worker's own watcher cannot run.
-        library.kill(os.getppid(), signal.SIGKILL)
-        library.sleep(60)
-
-    with pair("json") as (first, _):
-        pid = run(first, os.getpid)
-        with pytest.raises(WorkerError):
-            run(first, kill_and_hold)
-    assert poll_until(lambda: not is_running(pid), 0.05, 30)
-
-
-@forks
-def test_the_shared_import_shows_nothing_and_adds_no_handler(tmp_path, monkeypatch, capfd):
-    (tmp_path / "noisy.py").write_text("import logging, warnings\nlogging.error('old')\nwarnings.warn('old')")
-    monkeypatch.syspath_prepend(tmp_path)
-    with pair("noisy") as (first, _):
-        assert run(first, lambda: ("noisy" in sys.modules, len(logging.root.handlers))) == (True, 1)
-    assert capfd.readouterr().err == ""
-
-
-@forks
-@pytest.mark.parametrize(
-    ("loaded", "is_forked"), [(["tensorflow"], True), (["tensorflow", "torch"], False), (["keras"], False)]
-)
-def test_workers_are_forked_for_tensorflow_without_pytorch(loaded, is_forked, monkeypatch):
-    monkeypatch.setattr("fabric_fl.sdk.worker_trainer._LIBRARIES", dict.fromkeys(loaded, ("json",)))
-    for library in loaded:
-        monkeypatch.setitem(sys.modules, library, sys)
-    with ExitStack() as resources:
-        first, _ = (resources.enter_context(closing(worker)) for worker in start_workers(2, 1))
-        assert (run(first, os.getppid) != os.getpid()) == is_forked
-
-
-ENDLESS = """
-import os, subprocess
-
-child = subprocess.Popen(["sleep", "120"])
-print(os.getpid(), child.pid, flush=True)
-child.wait()
-"""
-IMPORTING = """
-import sys
-from fabric_fl.sdk.workers import Worker
-
-workers = Worker.several(2, 1, ["endless"])
-workers[0].preload("json")
-sys.stdin.read()
-for worker in workers:
-    worker.close()
-"""
-
-
-@forks
-@pytest.mark.parametrize("is_killed", [False, True])
-def test_a_fork_server_ends_with_its_parent_in_the_middle_of_an_import(is_killed, tmp_path):
-    (tmp_path / "endless.py").write_text(ENDLESS)
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-    with subprocess.Popen([sys.executable, "-c", IMPORTING], cwd=tmp_path, **pipes) as parent:
-        server, child = map(int, parent.stdout.readline().split())
-        if is_killed:
-            parent.kill()
-    assert poll_until(lambda: not is_running(server) and not is_running(child), 0.05, 60)
-
-
 PARENT = """
 import os, subprocess, sys, threading
 from fabric_fl.sdk.workers import Worker
@@ -346,14 +237,13 @@ def work(wait):
     if wait:
         threading.Event().wait()
 
-Worker.several(2, 1, sys.argv[2:])[0].place(work).call("__call__", sys.argv[1] == "killed")
+Worker().place(work).call("__call__", sys.argv[1] == "killed")
 """
 
 
 @pytest.mark.parametrize("end", ["killed", "without close"])
-@pytest.mark.parametrize("shared", [[], ["json"]], ids=["new", "forked"])
-def test_no_process_outlives_the_parent(end, shared):
-    with subprocess.Popen([sys.executable, "-c", PARENT, end, *shared], stdout=subprocess.PIPE, text=True) as parent:
+def test_no_process_outlives_the_parent(end):
+    with subprocess.Popen([sys.executable, "-c", PARENT, end], stdout=subprocess.PIPE, text=True) as parent:
         pids = parent.stdout.readline().split()
         if end == "killed":
             parent.kill()

@@ -8,6 +8,7 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
+from fabric_fl.data.subject_ids import fingerprint
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fl_chaincode.records import RUNNING
@@ -32,8 +33,6 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...
     Raises:
         DataError: A running analysis includes the patient.
     """
-    from fabric_fl.data.subject_ids import fingerprint
-
     return DifferencingGuard(private).forget_patient(fingerprint(name), partial(_is_task_running, ledger))
 
 

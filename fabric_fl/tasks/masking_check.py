@@ -8,7 +8,9 @@ from typing import Any
 from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.client import with_newest_versions
+from fabric_fl.ledger.differencing import ExposureError
 from fabric_fl.ledger.display_names import joined
+from fabric_fl.ledger.masked_weights import MaskedTasks
 from fl_chaincode import canonical
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
@@ -31,9 +33,6 @@ def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any]) -> tupl
     """
     if not spec.get("masking"):
         return ()
-    from fabric_fl.ledger.differencing import ExposureError
-    from fabric_fl.ledger.masked_weights import MaskedTasks
-
     try:
         existing = ledger.find_task(str(spec.get("id")))
         task = specification("task", canonical.encode(dict(with_newest_versions(spec, existing))).decode())
@@ -59,8 +58,6 @@ def require_no_exposed_update(ledger: FLLedger, spec: Mapping[str, Any]) -> tupl
 
 def _rival_warnings(ledger: FLLedger, task: Task) -> tuple[str, ...]:
     """Return a warning if the task would reveal an update together with tasks that have not begun."""
-    from fabric_fl.ledger.masked_weights import MaskedTasks
-
     try:
         shown = MaskedTasks(ledger).exposed(task)
     except LedgerFormatError:  # The trainers report this, if that task begins.

@@ -17,6 +17,7 @@ from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
 from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
+from fabric_fl.aggregation.masking.narrow import NarrowUpdate, last_changes, needs_state, shared_shifts
 from fabric_fl.aggregation.masking.self_test import require_reference_masks
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob, replace_mask
 from fabric_fl.jobs.context import JobContext
@@ -41,7 +42,6 @@ from fl_chaincode.canonical import decode
 from fl_chaincode.records import CLOSE, OPEN, Masking, Round, Task
 
 if TYPE_CHECKING:
-    from fabric_fl.aggregation.masking.narrow import NarrowUpdate
     from fabric_fl.jobs.scaffold import Scaffold
 
 logger = logging.getLogger(__name__)
@@ -482,8 +482,6 @@ class MaskedRole:
 
     def _narrow_update(self, round_: Round, header: UpdateHeader, weighting: UpdateWeighting) -> NarrowUpdate:
         """Train, and return the update with 16 bits. Notify the user of what its range clipped."""
-        from fabric_fl.aggregation.masking.narrow import NarrowUpdate, shared_shifts
-
         shifts = shared_shifts(self._committed_changes(round_.j - 1), weighting.f, weighting.bound)
         trained = self._result(round_)
         update = NarrowUpdate.of(header, weighting, trained.delta, shifts, self._context.statistics_in(trained.delta))
@@ -502,8 +500,6 @@ class MaskedRole:
 
     def _committed_changes(self, j: int) -> list[float]:
         """Return how much each tensor changed before model `j`, from files that all members have alike."""
-        from fabric_fl.aggregation.masking.narrow import last_changes, needs_state
-
         models, server = self._context.models, self._context.task.server.to_json()
         state = models.files(j).state if needs_state(server) else None
         return last_changes(models.weights(j - 1), models.weights(j), state, models.layout(j), server)

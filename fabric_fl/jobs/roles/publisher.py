@@ -6,6 +6,7 @@ import threading
 from pathlib import Path
 
 from fabric_fl.aggregation.files import file_digest, open_blob
+from fabric_fl.aggregation.masking.narrow import needs_state
 from fabric_fl.blobs import Priority
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import MODEL, STATE
@@ -88,11 +89,8 @@ class ModelPublisher:
         Trainers may need it to scale their next 16-bit update, so it is urgent unless all have computed it themselves.
         """
         task = self._context.task
-        if task.bits == 16 and not set(task.trainers) <= set(record.attested_by):
-            from fabric_fl.aggregation.masking.narrow import needs_state
-
-            if needs_state(task.server.to_json()):
-                return Priority.NEEDED
+        if task.bits == 16 and not set(task.trainers) <= set(record.attested_by) and needs_state(task.server.to_json()):
+            return Priority.NEEDED
         return Priority.SPARE if set(task.validators) <= set(record.attested_by) else Priority.MISSED
 
     def _committed_model(self, number: int) -> Model | None:

@@ -10,19 +10,23 @@ import logging
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from functools import cached_property
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from fabric_fl._waivers import CLIPPED_UPDATE, NOISY_MODEL, how_to_waive, waived
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
+from fabric_fl.aggregation.narrowing import quantised_values
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import UpdateEntry, new_nonce
+from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import hand_over, own_update
+from fabric_fl.jobs.scaffold import Scaffold
 from fabric_fl.learning import DataError, ModelError, TrainResult, make_update
 from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 from fabric_fl.learning.personalisation import inherit_own_layers, tasks_with_own_layers
+from fabric_fl.learning.privacy.noise_trial import BaselineComparison, compare_with_baseline, run_noise_trial
+from fabric_fl.learning.quantisation_check import require_representable
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import SkippedRound, abilities
 from fabric_fl.learning.trainer_checks import (
@@ -35,11 +39,6 @@ from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.hashes import update_commitment
 from fl_chaincode.records import Round, Task
 from fl_chaincode.specification import SCAFFOLD
-
-if TYPE_CHECKING:
-    from fabric_fl.jobs.roles.masked_trainer import MaskedRole
-    from fabric_fl.jobs.scaffold import Scaffold
-    from fabric_fl.learning.privacy.noise_trial import BaselineComparison
 
 logger = logging.getLogger(__name__)
 
@@ -88,15 +87,9 @@ class TrainerRole:
         _inherit_own_layers(context)
         _inherit_local_arrays(context)
         self._scaffold = _scaffold(context)
+        self._masked = MaskedRole(context, publisher, self._train_locally, self._scaffold)
         role = kind_of(context.task.model.kind).hooks.role
         self._custom: CustomRole | None = role(context, self._masked) if role else None
-
-    @cached_property
-    def _masked(self) -> MaskedRole:
-        """The steps of a masked task. They are imported on first use, so that other jobs load fewer modules."""
-        from fabric_fl.jobs.roles.masked_trainer import MaskedRole
-
-        return MaskedRole(self._context, self._publisher, self._train_locally, self._scaffold)
 
     def act(self, status: TaskStatus) -> bool:
         """Take this trainer's next step in the task: join, train and submit an update, or reveal that update.
@@ -117,8 +110,7 @@ class TrainerRole:
             self._check_before_joining(status)
             self._masked.join(status)
             return True
-        # `join_again` checks `renewal`, too, but calling it would import the masking modules for every task.
-        if status.renewal is not None and self._masked.join_again(status):
+        if self._masked.join_again(status):
             return True
         sends = status.is_update_due
         if sends and round_.groups is not None and self._masked.must_sit_out(round_):
@@ -230,8 +222,6 @@ class TrainerRole:
         context, task = self._context, self._context.task
         if task.privacy is None or context.msp_id != task.sponsor or NOISY_MODEL in waived(context.options.accept):
             return
-        from fabric_fl.learning.privacy.noise_trial import run_noise_trial
-
         comparison = run_noise_trial(
             context.trainer,
             context.training,
@@ -269,8 +259,6 @@ class TrainerRole:
         if task.sponsor in status.submitted or task.sponsor not in round_.selected:
             return False
         if self._comparisons is None:
-            from fabric_fl.learning.privacy.noise_trial import compare_with_baseline
-
             tried = range(1, _TRIAL_MODELS + 1)
             self._comparisons = [
                 compare_with_baseline(context.trainer, context.training, context.models.read(number))
@@ -383,8 +371,6 @@ class TrainerRole:
             statistics=self._context.statistics_in(result.delta) if self._context.task.bits else (),
         )
         if self._scaffold is not None:
-            from fabric_fl.aggregation.narrowing import quantised_values
-
             sent = quantised_values(update, result.delta.layout)
             self._scaffold.remember(round_.j, result, sent, 2.0**-quantisation.f)
         return update
@@ -441,8 +427,6 @@ class TrainerRole:
             require_change(context.trainer, training, result)
         organisation = getattr(context.trainer, "own_code_of", None)
         if organisation and CLIPPED_UPDATE not in waived(context.options.accept):
-            from fabric_fl.learning.quantisation_check import require_representable
-
             require_representable(context.task, j, model, result.delta, f"`fit` of {organisation}", self._holdout_loss)
         context.done("trained", number)
         return result
@@ -508,8 +492,6 @@ def _scaffold(context: JobContext) -> Scaffold | None:
     """Return the organisation's SCAFFOLD state for the task; None if the task uses another algorithm."""
     if context.training.algorithm != SCAFFOLD:
         return None
-    from fabric_fl.jobs.scaffold import Scaffold
-
     return Scaffold(context)
 
 

@@ -19,6 +19,7 @@ from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
+from fabric_fl.learning.keras.dp_sgd import KerasDPSGD, require_dp_sgd_support
 from fabric_fl.learning.keras.fingerprint import require_same_outputs
 from fabric_fl.learning.keras.model import build_keras_3_model, keras_3, require_keras_3
 from fabric_fl.learning.metrics import measure
@@ -87,8 +88,6 @@ class KerasTrainer(BaseTrainer):
                     remedy="Train with TFFTrainer, or ask the creator for a task with one of these.",
                 )
             if task.privacy is not None:
-                from fabric_fl.learning.keras.dp_sgd import require_dp_sgd_support
-
                 require_dp_sgd_support(task, keras_3().config.backend())
             self._training_arrays(task.max_examples)
             self._data.warn_of_batches(task.batch_size)
@@ -187,8 +186,6 @@ class KerasTrainer(BaseTrainer):
         """Train the Keras model from the global weights on one local client's features, labels and sample weights."""
         network.set_weights(model.tensors.arrays())
         if task.privacy is not None:
-            from fabric_fl.learning.keras.dp_sgd import KerasDPSGD
-
             KerasDPSGD(network, _make_keras_loss(task.loss), task, keras_3().config.backend()).learn(arrays)
             return
         name, fixed = OPTIMIZERS[task.optimizer]

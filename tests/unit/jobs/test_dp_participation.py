@@ -197,7 +197,7 @@ def test_noise_trial_stops_a_useless_task_before_any_budget_is_spent(declared: C
 def test_two_useless_models_pause_the_task_until_the_creator_accepts(
     declared: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("fabric_fl.learning.privacy.noise_trial.run_noise_trial", lambda *_, **__: None)
+    monkeypatch.setattr("fabric_fl.jobs.roles.trainer.run_noise_trial", lambda *_, **__: None)
     declared.create_task(**NOISY | {"rounds": 3, "start": "joined", "privacy": NOISE | {"noise": "99999"}})
     ledger = declared.ledgers["Org1MSP"]
     declared.tolerated = True

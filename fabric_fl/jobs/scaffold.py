@@ -12,7 +12,7 @@ if all organisations take the same number of steps in every round, and no update
 Training settles on the optimum only while the organisations' corrections, each times its weight, add up to zero. So:
 
 - s is the update as it entered the sum, after clipping and rounding.
-- K is the same for all: the steps of the organisation with the most examples in that round.
+- K is the same for all: the task's `steps`, or those of the organisation with the most examples in that round.
 - If an organisation's weight changes between rounds, h is kept per unit of the largest weight that it has had.
 
 References:
@@ -22,7 +22,6 @@ References:
 
 from __future__ import annotations
 
-import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -137,7 +136,7 @@ class Scaffold:
         The steps are those of an organisation with `examples` examples in the round that produces global model `j`.
         """
         task = self._context.training.for_round(j)
-        return task.epochs * math.ceil(examples / task.batch_size) * float(task.learning_rate)
+        return task.steps_for(examples) * float(task.learning_rate)
 
     def _weight_in(self, model: Model) -> tuple[float, int]:
         """Return this organisation's aggregation weight in a committed model, and the largest number of examples.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from functools import partial
 from itertools import pairwise
 from typing import Any
 
@@ -68,6 +69,7 @@ class NumpyTrainer(BaseTrainer):
 
     adds_noise = True
     corrects_drift = True
+    counts_steps = True
 
     def __init__(
         self,
@@ -119,7 +121,7 @@ class NumpyTrainer(BaseTrainer):
         def pull(place: int, now: Float64) -> Float64:
             return np.asarray(task.mu * (now - first[place]) - correction[place])
 
-        for read in self._data.read(network.each_batch(len(self._data), task.batch_size, seed, task.epochs)):
+        for read in self._data.read(task.batches(partial(network.each_batch, len(self._data), task.batch_size, seed))):
             weights = network.train(
                 weights,
                 np.asarray(read.x, np.float64),

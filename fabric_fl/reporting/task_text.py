@@ -6,6 +6,7 @@ from typing import Any
 
 from fabric_fl._text import count_of
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.task_config import steps_in, with_steps
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
 from fabric_fl.reporting.payments import equal_payment
@@ -32,14 +33,17 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     training = task["training"]
     rule, heaviest = task["aggregation"]["rule"], task["aggregation"].get("heaviest")
     settings = "".join(f", {name} {training[name]}" for name in SETTINGS if name in training)
+    steps, config = steps_in(task.get("config")), with_steps(task.get("config"), None)
+    length = count_of(training["epochs"], "epoch") if steps is None else count_of(steps, "step")
     work = [
-        f"Each trains {count_of(training['epochs'], 'epoch')} with {training['optimizer']}, learning rate"
+        f"Each trains {length} with {training['optimizer']}, learning rate"
         f" {training['learning_rate']}{settings}, in batches of {training['batch_size']}.",
         f"The updates are combined by {task['server']['step']}"
         + ("." if rule == "none" else f", after the rule {rule}."),
     ]
     if kind_of(task["model"]["kind"]).own_code:
         work[0] = "Each trains with its own code. The task holds only the weights."
+        work[0] += "" if steps is None else f" It asks for {length} in each round."
     if "decay" in training:
         work.append(
             f"The learning rate is multiplied by {training['decay']} after {_every_n_models(training['decay_every'])}."
@@ -47,8 +51,8 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     if "algorithm" in training:
         name = f"FedProx, with mu {training['mu']}," if "mu" in training else "SCAFFOLD"
         work.append(f"{name} keeps the organisations' models from drifting apart.")
-    if task.get("config"):
-        settings = "".join(letter if letter.isprintable() else "?" for letter in task["config"])
+    if config:
+        settings = "".join(letter if letter.isprintable() else "?" for letter in config)
         work.append(f"Your own code gets these settings: {settings}.")
     if task.get("own"):
         work.append(f"These weights stay with each organisation: {', '.join(task['own'])}.")

@@ -33,7 +33,7 @@ from hlf.osutil.strictyaml import loads_json
 _CALL = "create_task"
 _REMEDY = "Correct that argument. `fabric-fl task fields` describes every field."
 _TORCH_ARGUMENTS = ("input", "trained", "lora", "classes")
-_PARENT_FIELD = dict.fromkeys(TrainingSpec.__annotations__, "training")
+_PARENT_FIELD = dict.fromkeys((*TrainingSpec.__annotations__, "steps"), "training")
 _NAMES_IN_OTHER_LIBRARIES = {"lr": "learning_rate", "local_epochs": "epochs", "num_rounds": "rounds"}
 """The names of task fields, by the names that other libraries use for them."""
 

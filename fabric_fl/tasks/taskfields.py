@@ -147,7 +147,7 @@ FIELDS: Mapping[str, TaskField] = {
         otherwise=f"{NO_DEADLINE}, which means no deadline: validators wait two hours for a member at work",
     ),
     "training": TaskField(
-        "how each trainer trains in a round",
+        "how each trainer trains in a round; `steps` in place of `epochs` gives all the same number of steps",
         {"optimizer": "sgd", "learning_rate": "0.1", "epochs": 1, "batch_size": 16},
         private={"learning_rate": "1", "epochs": 5},  # few large steps: each one is paid with noise
     ),

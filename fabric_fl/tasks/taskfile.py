@@ -37,6 +37,7 @@ from fabric_fl.learning.registry import (
     require_kind,
     require_loss,
 )
+from fabric_fl.learning.task_config import MAX_STEPS, config_of, config_text, steps_in, with_steps
 from fabric_fl.models import CommittedModel
 from fabric_fl.plugins import KindOptionError
 from fabric_fl.tasks.dp_calibration import read_privacy
@@ -231,11 +232,12 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
         given["config"] = _read_config(fields["config"])
     for name, part in Task.NESTED.items():
         if name not in ("model", "privacy") and isinstance(given.get(name), dict):  # files have other fields there
-            fields[name].mapping((), tuple(part.__annotations__))
+            fields[name].mapping((), (*part.__annotations__, *(["steps"] if name == "training" else [])))
     if not isinstance(given.get("training", {}), dict):
         raise fields["training"].error("expected settings such as {learning_rate: 0.1}")
     for name, decimals in _DECIMALS.items():
         _convert_to_decimal_text(given.get(name), fields.get(name), decimals)
+    given.get("training", {}).pop("steps", None)  # `_add_steps` reads it.
     notes = tuple(_convert_stop_rule_to_millionths(given["stop"], fields["stop"])) if "stop" in fields else ()
     if "start" in fields:
         given["start"] = _START[fields["start"].string("|".join(_START), " or ".join(_START))]
@@ -251,8 +253,6 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
 
 def _read_config(given: Field) -> str:
     """Return the field `config` as the ledger stores it. A file may have the table, or the ledger's text."""
-    from fabric_fl.learning.task_config import config_of, config_text
-
     try:
         return config_text(given.json() if given.is_mapping else config_of(given.string(".+", "names with values")))
     except OptionError as error:
@@ -308,10 +308,11 @@ def _build_draft(
     notes += _review_model(fields, model_field, model, terms)
     spec = _complete_settings(fields, given, scoring, model, follows, terms, trainers, is_built=request is not None)
     notes += _add_privacy(spec, fields, described, terms, earlier)
+    _add_steps(spec, fields, root, earlier)
     notes += _check_training(spec, fields, root, initial)
     choice, usual_lengths = _read_guard(fields, spec, continued)
     spec = with_guard(spec, initial, choice, usual_lengths)
-    defaults = frozenset({*spec, "guard"} - fields.keys() - taken - {"model"})
+    defaults = frozenset({*spec, "guard"} - fields.keys() - taken - {"model", "config"})
     return TaskDraft(spec, initial, notes, request, defaults, uninherited, choice)
 
 
@@ -395,6 +396,29 @@ def _add_privacy(
             unscaled = ", ".join(terms.schema.unscaled)
             return (fields["privacy"].remark(f"{exact}; {usual}: {unscaled}"),)
     return ()
+
+
+def _add_steps(spec: dict[str, Any], fields: Mapping[str, Field], root: Field, earlier: Task | None) -> None:
+    """Store the fixed number of steps in `spec`, if the file gives one, or inherits one and names no `epochs`."""
+    training = dict(fields["training"].named(r".+", "the name of a setting")) if "training" in fields else {}
+    steps = None if earlier is None or "epochs" in training else steps_in(earlier.config)
+    if "config" in fields and not fields["config"].is_mapping:  # It is the ledger's text.
+        steps = steps_in(fields["config"].plain()) or steps
+    if "steps" in training:
+        steps = training["steps"].integer(1, MAX_STEPS)
+        if "epochs" in training:
+            raise training["steps"].error("a round has either `steps` or `epochs`: leave out one of them")
+    place, kind = training.get("steps", root), spec["model"]["kind"]
+    if steps is not None and "privacy" in spec:
+        raise place.error("a task with `privacy` cannot have `steps`: it takes `epochs` times `privacy.batches` steps")
+    if steps is not None and "training" in kind_of(kind).task:
+        raise place.error(f"a task of the kind {kind} takes no steps of training")
+    try:
+        config = with_steps(spec.pop("config", None), steps)
+    except OptionError as error:
+        raise place.error(f"{error.message}. {error.remedy}") from error
+    if config is not None:
+        spec["config"] = config
 
 
 def _check_training(spec: dict[str, Any], fields: Mapping[str, Field], root: Field, initial: bytes) -> tuple[str, ...]:

@@ -425,6 +425,8 @@ def test_fedprox_scaffold_and_a_decay_change_the_steps_as_they_do_with_numpy(alg
         correction = Tensors({name: np.full_like(array, 0.3) for name, array in model.tensors.items()})
         task = task_of(described, epochs=4, batch_size=16, algorithm=algorithm, mu=2.0 * (algorithm == "fedprox"))
         task = replace(task, decay="0.5")
+        if described is keras and algorithm == "scaffold":  # Four steps are the same as four epochs here.
+            task = replace(task, epochs=1, steps=4)
         rounds = (task.for_round(number, correction if algorithm == "scaffold" else None) for number in (1, 3))
         updates.append([trainer.train(each, model, 1).delta.flat() for each in rounds])
         trainer.close()

@@ -5,6 +5,7 @@ import json
 import os
 import platform
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -196,6 +197,8 @@ def test_fedprox_and_scaffold_change_the_steps_as_they_do_with_numpy(algorithm):
         model = ModelBlob(Tensors(dict(zip(described.initial.tensors.names, line.get_weights(), strict=True))))
         facts = (described.kind, described.architecture, described.loss, "sgd", "0.1", 4, 8, 100)
         task = TrainingTask(*facts, algorithm=algorithm, mu=2.0 * (algorithm == "fedprox"), decay="0.5")
+        if described.kind == "keras" and algorithm == "scaffold":  # Four steps are the same as four epochs here.
+            task = replace(task, epochs=1, steps=4)
         for number in (1, 2):
             correction = Tensors({name: np.full_like(array, 0.3 * number) for name, array in model.tensors.items()})
             this_round = task.for_round(number, correction if algorithm == "scaffold" else None)

@@ -168,6 +168,19 @@ def test_a_fit_that_breaks_scaffold_is_rejected_or_in_a_described_task_warned_of
     assert caplog.text.count(said) == 1
 
 
+def test_scaffold_accepts_the_tasks_fixed_steps_and_no_more(tmp_path):
+    line, data = nn.Linear(4, 1), (X, X[:, :1])
+    task = OwnTask(tmp_path, line, training={"algorithm": "scaffold", "steps": 30})
+
+    def train(times):  # Each time has three steps.
+        trainer = task.trainer(data, model=line, fit=descent(times=times))
+        trainer.train(corrected(task.training, task.initial), task.initial, 1)
+
+    train(10)
+    with pytest.raises(TrainerError, match=r"the task's are 30 times 0\.1"):
+        train(20)
+
+
 def test_scaffold_corrects_more_steps_at_a_lower_rate_and_parameters_that_fit_unfreezes(tmp_path):
     line = nn.Linear(4, 1)
     task = OwnTask(tmp_path, line, training={"algorithm": "scaffold"})

@@ -126,6 +126,8 @@ def test_fedprox_and_scaffold_change_the_steps_as_they_do_with_numpy(algorithm):
     def trained(described, model, trainer):
         correction = Tensors({name: np.full_like(array, 0.3) for name, array in model.tensors.items()})
         task = task_of(described, epochs=4, batch_size=48, algorithm=algorithm, mu=2.0 * (algorithm == "fedprox"))
+        if described is LINE and not trainer.runs_own_code:  # Four steps are the same as four epochs here.
+            task = replace(task, epochs=1, steps=4)
         return trainer.train(task.for_round(1, correction if algorithm == "scaffold" else None), model, 1).delta
 
     kernel, bias = LINE.initial.tensors.arrays()

@@ -287,7 +287,7 @@ class TrainerRole:
             self._checked = True
 
     def _require_algorithm_and_noise_support(self) -> None:
-        """Raise ModelError if the task asks for FedProx, SCAFFOLD or DP-SGD and the trainer does not implement it."""
+        """Raise ModelError if the task asks for FedProx, SCAFFOLD, fixed steps or DP-SGD, which the trainer lacks."""
         algorithm = self._context.training.algorithm
         if algorithm is not None and not abilities(self._context.trainer).corrects_drift:
             raise ModelError(
@@ -295,6 +295,13 @@ class TrainerRole:
                 code="FL-MODEL-OPTION",
                 remedy="Take part with NumpyTrainer, TFFTrainer, KerasTrainer or TorchTrainer. "
                 "For a custom trainer, see `fabric-fl docs custom-trainers`.",
+            )
+        if (steps := self._context.training.steps) and not abilities(self._context.trainer).counts_steps:
+            raise ModelError(
+                f"{self._context.task.id} has {steps} steps in a round, and {type(self._context.trainer).__name__} "
+                "counts only epochs",
+                code="FL-MODEL-OPTION",
+                remedy="Ask for a task with `epochs`. A custom trainer follows `task.steps`, and sets `counts_steps`.",
             )
         if self._context.task.privacy is not None and not abilities(self._context.trainer).adds_noise:
             raise ModelError(

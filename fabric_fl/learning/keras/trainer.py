@@ -61,6 +61,7 @@ class KerasTrainer(BaseTrainer):
 
     adds_noise = True
     corrects_drift = True
+    counts_steps = True
 
     def __init__(
         self,
@@ -196,7 +197,7 @@ class KerasTrainer(BaseTrainer):
         for index, variable in enumerate(drawing):  # dropout and noise
             variable.assign(np.array([seed % (1 << 32), index], np.uint32))
         with nullcontext() if task.algorithm is None else _drift_correction(network, task, model):
-            for batch in batches_of(len(arrays[0]), task.batch_size, seed, task.epochs):
+            for batch in task.batches(partial(batches_of, len(arrays[0]), task.batch_size, seed)):
                 network.train_on_batch(*(part[batch] for part in arrays))
 
     def _training_arrays(self, max_examples: int | None) -> dict[str, tuple[Array, ...]]:

@@ -138,6 +138,7 @@ class ClientTrainer(OwnCodeTrainer):
         """Call the client's `fit` or `evaluate` with the round's `config`, and check that it returns three values."""
         config = {
             "epochs": task.epochs,
+            **({} if task.steps is None else {"steps": task.steps}),
             "batch_size": task.batch_size,
             "learning_rate": float(task.learning_rate),
             "optimizer": task.optimizer,

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NoReturn, Self
 
+from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.task_config import Scalar, config_of
 from fabric_fl.learning.trainer import TrainingTask
+from fl_device.network import each_batch
 
 logger = logging.getLogger(__name__)
 
@@ -52,6 +55,9 @@ class Job:
         config: The task's `config`, which its creator has chosen.
         skip: Call it in a round without examples, to send zeros, or with masks to sit out. A task with noise does not
             allow it, nor does a masked one that needs the organisation's group.
+        steps: The task's fixed number of steps in a round, in place of `epochs`; None if it has none.
+        batches: `job.batches()` yields the positions in `data` of each step's examples, as an array. They follow the
+            task's `batch_size` and its `steps` or `epochs`, and are shuffled with `seed`.
     """
 
     epochs: int
@@ -70,16 +76,21 @@ class Job:
     examples: int = 0
     config: Mapping[str, Scalar] = field(default_factory=dict)
     skip: Callable[[], None] = field(default=_without_skipping, repr=False)
+    steps: int | None = None
+    batches: Callable[[], Iterator[Array]] = field(default=lambda: iter(()), repr=False)
 
     @classmethod
-    def of(cls, task: TrainingTask, seed: int, device: Any = None, **own: Any) -> Self:
+    def of(cls, task: TrainingTask, seed: int, device: Any = None, count: int = 0, **own: Any) -> Self:
         """Build the `job` argument for the user's `fit`, with the task's training settings for the current round.
 
-        Further keyword arguments set the fields of `Job` that differ between organisations, such as `data`.
+        `count` is the number of examples from which batches are drawn. Further keyword arguments set the fields of
+        `Job` that differ between organisations, such as `data`.
         """
         settings = settings_of(task.optimizer, task.settings)
         fixed = (task.epochs, float(task.learning_rate), task.batch_size, task.optimizer)
-        return cls(*fixed, seed, device, settings, task.round, config=config_of(task.config), **own)
+        batches = partial(task.batches, partial(each_batch, count, task.batch_size, seed))
+        own |= {"config": config_of(task.config), "steps": task.steps, "batches": batches}
+        return cls(*fixed, seed, device, settings, task.round, **own)
 
 
 def track_reads(job: Job) -> tuple[Job, set[str]]:

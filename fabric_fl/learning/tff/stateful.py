@@ -68,4 +68,5 @@ def whole_batches(count: int, task: TrainingTask) -> list[npt.NDArray[np.int64]]
     if count < task.batch_size:
         message = f"there are {count} examples, and the stateful model takes batches of {task.batch_size}"
         raise DataError(message, code="FL-DATA-SHAPE", remedy="Give it at least one whole batch.")
-    return list(np.arange(count - count % task.batch_size).reshape(-1, task.batch_size)) * task.epochs
+    epoch = list(np.arange(count - count % task.batch_size).reshape(-1, task.batch_size))
+    return list(task.batches(lambda epochs: epoch * epochs))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import copy
 import gc
 import logging
-import math
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence, ValuesView
 from typing import Any
@@ -23,8 +22,9 @@ logger = logging.getLogger(__name__)
 _TOO_FAR = 1.5
 """How much further than the task's steps a `fit` may go under SCAFFOLD. From twice as far, the correction diverges."""
 _PLAIN_STEPS = (
-    "Use `torch.optim.SGD` without momentum, and follow `job.epochs`, `job.batch_size` and `job.learning_rate`. Or ask "
-    "the creator for a task with your settings, or with fedprox."
+    "Use `torch.optim.SGD` without momentum and with `job.learning_rate`, and take one step for each of "
+    '`job.batches()`. Or ask the creator for a task with your settings, such as `training={"steps": 100}`, or with '
+    "fedprox."
 )
 
 
@@ -111,7 +111,7 @@ class Penalty:
         if self._other_optimizer:
             message = f"scaffold needs plain gradient steps, and `fit` trains with {self._other_optimizer}"
             return TrainerError(message, remedy=_PLAIN_STEPS)
-        steps, rate = task.epochs * math.ceil(examples / task.batch_size), float(task.learning_rate)
+        steps, rate = task.steps_for(examples), float(task.learning_rate)
         taken = max(self._rates.values(), default=self._calls * rate)  # A loop without an optimizer shows no rate.
         if taken > _TOO_FAR * steps * rate:
             return TrainerError(

@@ -83,6 +83,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
     """
 
     corrects_drift = True  # It supports FedProx and SCAFFOLD.
+    counts_steps = True
     site: Site | None = None
     """The organisation for which `fit` is called, which `Participant.train` sets."""
 
@@ -279,7 +280,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         learnt = [part for _, part in module.parts() if part.requires_grad]
         optimizer = make_optimizer(task.optimizer, float(task.learning_rate), learnt, task.settings)
         penalty = Penalty(task, [part for _, part in module.parts()])
-        batches = self._data.shuffled(task.batch_size, seed, task.epochs)
+        batches = list(task.batches(partial(self._data.shuffled, task.batch_size, seed)))
         own = batches if self._ranks is None else [batch[self._ranks.rank :: self._ranks.size] for batch in batches]
         # Micro-batches are read one at a time, to save memory. Each has at least two examples, because batch
         # normalisation cannot train on one.
@@ -309,7 +310,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         if site is not None and not task.is_alone:  # A local model for comparison must not log as a round.
             own["log"] = partial(site.metrics.log, task.round)
         data = self._data.in_form_of(self._given)
-        job, read = track_reads(Job.of(task, seed, self._device, penalty=penalty, data=data, **own))
+        job, read = track_reads(Job.of(task, seed, self._device, len(self._data), penalty=penalty, data=data, **own))
         calling = nullcontext() if site is None else site.calling("fit")
         with (
             _keeping_unsent_weights(module),

@@ -109,6 +109,7 @@ class OrganisationContext:
         logged: The latest value of each metric that the user's training code has logged, for the progress bar.
         pacer: Keeps the jobs in step with another program; None if there is none.
         problems: Finds the problems of which its jobs notify the user.
+        seeds: The seeds of its latest job in each task, by the task's ID.
         has_left: Whether the last job ended because the organisation withdrew or was removed from the channel.
     """
 
@@ -134,6 +135,7 @@ class OrganisationContext:
     has_left: bool = False
     pacer: Pacer | None = None
     problems: ProblemWatches = field(default_factory=ProblemWatches)
+    seeds: dict[str, Seeds] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.reader = BlobReader(self.store, self.others, self.msp_id)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -11,8 +12,27 @@ from fabric_fl.learning.trainer import Trainer, TrainingTask, training_seed
 from fabric_fl.learning.trainer_checks import train_and_validate
 
 
+@dataclass(frozen=True)
+class AsInTask:
+    """The chance and the rounding of an organisation's rounds in a task, so that a local model has the same.
+
+    Attributes:
+        seeds: The seed of each round.
+        f: Updates are rounded to multiples of 2^-f.
+    """
+
+    seeds: Sequence[int]
+    f: int
+
+
 def train_local_model(
-    trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
+    trainer: Trainer,
+    task: TrainingTask,
+    name: str,
+    msp_id: str,
+    initial: ModelBlob,
+    times: int,
+    like: AsInTask | None = None,
 ) -> ModelBlob:
     """Train and return a model on this organisation's data only, as a baseline for the federated model.
 
@@ -23,13 +43,16 @@ def train_local_model(
         msp_id: MSP ID of the organisation.
         initial: The task's initial model.
         times: Number of rounds to train.
+        like: The seeds and the rounding to use. By default, the seeds are public and nothing is rounded.
     """
     model, task = initial, replace(task, is_alone=True)
     for number in range(1, times + 1):
-        delta = train_and_validate(trainer, task.for_round(number), model, training_seed(name, number, msp_id)).delta
-        weights = {
-            tensor: (np.asarray(array, np.float64) - np.asarray(delta[tensor], np.float64)).astype(np.float32)
-            for tensor, array in model.tensors.items()
-        }
+        seed = training_seed(name, number, msp_id) if like is None else like.seeds[number - 1]
+        delta, weights = train_and_validate(trainer, task.for_round(number), model, seed).delta, {}
+        for tensor, array in model.tensors.items():
+            change = np.asarray(delta[tensor], np.float64)
+            if like is not None:
+                change = np.ldexp(np.rint(np.ldexp(change, like.f)), -like.f)
+            weights[tensor] = (np.asarray(array, np.float64) - change).astype(np.float32)
         model = ModelBlob(Tensors(weights))
     return model

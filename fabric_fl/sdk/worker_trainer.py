@@ -22,7 +22,7 @@ _LIBRARIES = {
     "keras": ("keras",),
     "torch": ("torch",),
 }
-_STAYING = ("module", "together")
+_STAYING = ("alone", "module", "together")
 """Methods whose results are of use only in this process. `module` must also work after the workers have ended."""
 
 

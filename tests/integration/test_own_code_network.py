@@ -191,11 +191,9 @@ def test_a_rejected_model_optimizer_or_fit_suggests_own_code_as_the_remedy(netwo
         assert raised.value.__notes__[-1].endswith(OWN_CODE_HINT)
 
 
-def test_calls_that_need_predictions_say_that_only_own_code_has_them(network, trained):
-    me = network["North"]
-    for call in (lambda: me.compare("line"), lambda: me.predict(trained[0].committed, DATA["North"][0])):
-        with pytest.raises(fl.FabricFLError, match="your own code"):
-            call()
+def test_predict_says_that_only_own_code_has_predictions(network, trained):
+    with pytest.raises(fl.FabricFLError, match="your own code"):
+        network["North"].predict(trained[0].committed, DATA["North"][0])
 
 
 @pytest.mark.parametrize("fields", [{}, {"masking": {"groups": 1}}], ids=["plain", "masked"])

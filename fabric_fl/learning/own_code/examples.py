@@ -31,8 +31,7 @@ def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:
     Raises:
         DataError: The data cannot be split, or nothing is left to train on.
     """
-    can_split = CONTAINERS.library_of(data).can_split(data) and not hasattr(data, "element_spec")  # no tf.data.Dataset
-    if not (count := count_examples(data) if can_split else None):
+    if not (count := _count_if_divisible(data)):
         raise cannot_split_error(data)
     columns = list(columns_of(data, count))
     positions = np.arange(count)
@@ -42,6 +41,22 @@ def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:
         raise share.empty_side_error(is_held_out=False)
     held_out = CONTAINERS.select(data, count, positions[held], is_held_out=True) if held.any() else None
     return CONTAINERS.select(data, count, positions[~held], is_held_out=False), held_out
+
+
+def without_each_group(holdout: Any, groups: int) -> Iterator[Any]:
+    """Divide held-out examples into random groups, at most one each, and yield the holdout without each group in turn.
+
+    The groups are the same in every call. Nothing is yielded if the holdout cannot be divided.
+    """
+    count = _count_if_divisible(holdout) or 0
+    group_of = np.random.default_rng(0).permutation(count) % groups
+    for group in range(min(groups, count) if count > 1 else 0):
+        yield CONTAINERS.select(holdout, count, np.flatnonzero(group_of != group), is_held_out=True)
+
+
+def _count_if_divisible(data: Any) -> int | None:
+    can_split = CONTAINERS.library_of(data).can_split(data) and not hasattr(data, "element_spec")  # no tf.data.Dataset
+    return count_examples(data) if can_split else None
 
 
 def _example_bytes_in_chunks(columns: list[Any], count: int) -> Iterator[tuple[Array, Array]]:

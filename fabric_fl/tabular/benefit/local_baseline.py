@@ -20,7 +20,7 @@ from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import LearningError
-from fabric_fl.learning.local_training import train_local_model
+from fabric_fl.learning.local_training import AsInTask, train_local_model
 from fabric_fl.learning.metrics import squared_errors, targets_of
 from fabric_fl.learning.registry import make_trainer
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
@@ -97,7 +97,13 @@ def _fit_ridge(x: Array, y: Array, *, classes: bool) -> Array:
 
 
 def train_local_baseline(
-    trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
+    trainer: Trainer,
+    task: TrainingTask,
+    name: str,
+    msp_id: str,
+    initial: ModelBlob,
+    times: int,
+    like: AsInTask | None = None,
 ) -> ModelBlob | Ridge:
     """Train a model on this organisation's data only, as the baseline with which the federated model is compared.
 
@@ -105,7 +111,7 @@ def train_local_baseline(
     it is always the network. The arguments are those of `train_local_model`.
     """
     ridge = _better_ridge(trainer, task, name, msp_id, initial, times)
-    return train_local_model(trainer, task, name, msp_id, initial, times) if ridge is None else ridge
+    return train_local_model(trainer, task, name, msp_id, initial, times, like) if ridge is None else ridge
 
 
 def _better_ridge(

@@ -24,6 +24,10 @@ Verdict = Literal["common", "own", "none", "few"]
 
 MIN_PEOPLE = 10
 """The minimum number of people, in all and without the commonest outcome, for a difference to be reported."""
+LUCK = "This allows for chance in the held-out records, but not for chance in training."
+"""What an interval of two models' difference covers: each was trained once, and other seeds would give other models."""
+ROUNDING = 1e-5
+"""Errors that differ by less than this share count as equal, because rounding to float32 can cause that."""
 _MAX_SAMPLE_SIZE = 100_000  # A larger required sample size is not reported.
 
 
@@ -95,8 +99,8 @@ class Differences:
     @property
     def p(self) -> float:
         """Return the two-sided p-value for equal mean squared errors of the locally trained and the federated model."""
-        if not self.error:
-            return float(not self.nearer)
+        if self._is_equal or not self.error:
+            return float(self._is_equal)
         return 1.0 if self.people < 2 else t_p(self.nearer / self.error, self.people - 1)
 
     @property
@@ -116,7 +120,11 @@ class Differences:
         if min(self.people, self.others) < MIN_PEOPLE:
             return "few"
         low, high = self.interval
-        return "common" if low > 0 else "own" if high < 0 else "none"
+        return "none" if self._is_equal else "common" if low > 0 else "own" if high < 0 else "none"
+
+    @property
+    def _is_equal(self) -> bool:
+        return abs(self.nearer) <= ROUNDING * self.own
 
     @property
     def needed(self) -> int | None:
@@ -125,7 +133,7 @@ class Differences:
         The gap is between the locally trained and the federated model. The result is None if the gap is 0, if there are
         fewer than two people, or if the number is too large to report.
         """
-        if not self.nearer or self.people < 2:
+        if self._is_equal or self.people < 2:
             return None
         number = self.people * (DETECTABLE_Z * self.error / self.nearer) ** 2
         return None if number > _MAX_SAMPLE_SIZE else max(math.ceil(number), MIN_PEOPLE)
@@ -141,11 +149,13 @@ class Differences:
         if self.verdict == "few":
             return f"{comparison}. Too few are held out to detect a difference."
         if self.verdict != "none":
-            return f"{comparison}."
+            return f"{comparison}. {LUCK}"
         if self.needed is None:
-            return f"{comparison}. The data do not show a difference."
+            return f"{comparison}. The data do not show a difference." + (
+                f" {LUCK}" if self.squares > ROUNDING * self.own else ""
+            )
         needed = f"about {_two_significant_digits(self.needed):,} {who} would show one of this size in 4 of 5 cases"
-        return f"{comparison}. The data do not show a difference; {needed}."
+        return f"{comparison}. The data do not show a difference; {needed}. {LUCK}"
 
     def _relative_size_phrase(self, baseline: str) -> str:
         """Return a phrase such as "12 % smaller than your own model's", with its confidence interval."""

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from fabric_fl.tabular.benefit.paired_test import Differences
+from fabric_fl.tabular.benefit.paired_test import LUCK, Differences
 
 
 def drawn(people, nearer, seed=0):
@@ -56,7 +56,8 @@ def test_sentence_states_the_gain_as_a_share_of_the_local_models_errors():
     # own errors of 1; the common one's are 0.7, 0.8, 0.9 in turn: d is 0.2 on average, and its deviation is 0.0830
     own, common = np.ones(30), np.tile([0.7, 0.8, 0.9], 10)
     assert Differences.of(own, common, own).sentence("your own model's", "records") == (
-        "the common model's errors are 20 % smaller than your own model's (between 17 and 23 %)."
+        "the common model's errors are 20 % smaller than your own model's (between 17 and 23 %). This allows for "
+        "chance in the held-out records, but not for chance in training."
     )
 
 
@@ -68,7 +69,7 @@ def test_inconclusive_result_states_the_sample_size_needed():
     assert sums.needed == pytest.approx(816, rel=0.02)
     assert sums.sentence("your own model's", "patients").endswith(
         "5 % smaller than your own model's (between 19 % larger and 29 % smaller). The data do not show a difference; "
-        "about 820 patients would show one of this size in 4 of 5 cases."
+        "about 820 patients would show one of this size in 4 of 5 cases. " + LUCK
     )
 
 

@@ -11,6 +11,7 @@ from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_m
 from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.tabular.benefit.comparison import compare
 from fabric_fl.tabular.benefit.local_baseline import Ridge, train_local_baseline
+from fabric_fl.tabular.benefit.paired_test import LUCK
 
 BINARY = {"kind": "numpy-mlp", "optimizer": "sgd", "learning_rate": "0.5", "epochs": 2, "batch_size": 8}
 
@@ -72,7 +73,7 @@ def test_comparison_of_numeric_outcomes_uses_squared_errors():
     comparison = compared(x, x, common=line(1, 1), own=line(1, 3), loss="mean_squared_error")
     assert (comparison.common.error, comparison.own.error) == (1, 3)
     assert comparison.sentence == (
-        "Your 12 held-out records: the common model's errors are 89 % smaller than your own model's."
+        "Your 12 held-out records: the common model's errors are 89 % smaller than your own model's. " + LUCK
     )
 
 

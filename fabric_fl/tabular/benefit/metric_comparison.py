@@ -1,0 +1,98 @@
+"""Compare the common model with a local one by the metrics of a user's own `evaluate`, with confidence intervals.
+
+`evaluate` returns figures for a whole holdout, and none for single records. So both models are measured again without
+each of some groups of records, and the spread of their differences gives its standard error. Unlike measuring the
+groups themselves, this also suits a metric that is no mean, such as the AUC.
+
+References:
+    Kott 2001, The Delete-a-Group Jackknife.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+import numpy as np
+
+from fabric_fl.tabular.benefit.paired_test import LUCK, MIN_PEOPLE, ROUNDING, Verdict
+from fabric_fl.tabular.distributions import quantile
+
+GROUPS = 20
+"""The number of groups. `evaluate` is called once more than that for each model."""
+
+Metrics = Mapping[str, float]
+
+
+@dataclass(frozen=True)
+class MetricComparison:
+    """How the common model compares with one that your `fit` has trained on your data only, on your held-out records.
+
+    Attributes:
+        task: The task's ID.
+        model: The number of the common model.
+        records: The number of held-out records; None if they cannot be counted.
+        common: What `evaluate` returns for the common model.
+        own: What `evaluate` returns for the local model.
+        intervals: By metric, the 95% confidence interval of `common` minus `own`. There is none for fewer than ten
+            records, for a holdout that cannot be divided, or for a metric that some of the records cannot give.
+    """
+
+    task: str
+    model: int
+    records: int | None
+    common: Metrics
+    own: Metrics
+    intervals: Mapping[str, tuple[float, float]]
+
+    @classmethod
+    def of(cls, task: str, model: int, records: int | None, common: Sequence[Metrics], own: Sequence[Metrics]) -> Self:
+        """Compare two models, given each one's metrics on all held-out records, and then without each group of them."""
+        intervals, groups = {}, len(common) - 1
+        for name in common[0] if groups >= MIN_PEOPLE else ():
+            pairs = zip(common, own, strict=True)
+            whole, *parts = (one.get(name, math.nan) - other.get(name, math.nan) for one, other in pairs)
+            if np.isfinite([whole, *parts]).all():
+                margin = quantile(groups - 1) * math.sqrt((groups - 1) * float(np.var(parts)))
+                intervals[name] = whole - margin, whole + margin
+        return cls(task, model, records, common[0], own[0], intervals)
+
+    @property
+    def verdict(self) -> Verdict:
+        """Which model has the lower loss: `common`, `own`, `none` if the data do not show it, or `few` if untested."""
+        if "loss" not in self.intervals:
+            return "few"
+        if math.isclose(self.common["loss"], self.own["loss"], rel_tol=ROUNDING):
+            return "none"
+        low, high = self.intervals["loss"]
+        return "common" if high < 0 else "own" if low > 0 else "none"
+
+    @property
+    def sentence(self) -> str:
+        """The comparison of the losses in words."""
+        records = "held-out records" if self.records is None else f"{self.records:,} held-out records"
+        if self.verdict == "few":
+            return f"It is not known how certain the difference on your {records} is: {self._obstacle()}."
+        if self.verdict == "none":
+            return f"Your {records} do not show a difference in the loss. {LUCK}"
+        better = "the common model" if self.verdict == "common" else "your own model"
+        return f"On your {records}, {better} has the lower loss. {LUCK}"
+
+    def __str__(self) -> str:
+        lines = [f"Model {self.model} of {self.task}, beside a model that was trained on your data only:"]
+        for name in (name for name in self.common if name in self.own):
+            line = f"{name}: {self.common[name]:.3g} beside {self.own[name]:.3g}"
+            if name in self.intervals:
+                low, high = self.intervals[name]
+                line += f" (95% interval of the difference: {low:+.2g} to {high:+.2g})"
+            lines.append(line)
+        return "\n".join([*lines, self.sentence])
+
+    def _obstacle(self) -> str:
+        if not math.isfinite(self.common["loss"] - self.own["loss"]):
+            return "a loss is not finite"
+        if self.records is not None and self.records < MIN_PEOPLE:
+            return "they are too few"
+        return "the loss cannot be measured on parts of them"

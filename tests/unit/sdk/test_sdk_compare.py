@@ -1,0 +1,135 @@
+"""`me.compare`: the local model has the chance of the organisation's job, and own code is compared by its metrics."""
+
+import numpy as np
+import pytest
+from network_in_memory import network_in_memory
+from scipy import stats
+
+import fabric_fl as fl
+from fabric_fl.learning import DataError, NumpyTrainer, describe_mlp
+from fabric_fl.tabular.benefit.metric_comparison import MetricComparison
+
+TRUTH = np.linspace(-1, 1, 12)
+
+
+def records(count, seed):
+    draw = np.random.default_rng(seed)
+    x = draw.normal(size=(count, len(TRUTH)))
+    return x, x @ TRUTH + draw.normal(0, 0.5, count)
+
+
+def build():
+    return {"w": np.zeros(len(TRUTH), np.float32), "b": np.zeros(1, np.float32)}
+
+
+def fit(model, job):
+    x, y = job.data
+    for rows in job.batches():
+        error = x[rows] @ model["w"] + model["b"] - y[rows]
+        model["w"] -= 0.1 * x[rows].T @ error / len(rows)
+        model["b"] -= 0.1 * error.mean()
+    job.log(last=len(x))
+
+
+def evaluate(model, data):
+    error = data[0] @ model["w"] + model["b"] - data[1]
+    return {"loss": np.mean(error**2), "worst": abs(error).max()}
+
+
+CODE = {"model": build, "fit": fit, "evaluate": evaluate}
+
+
+@pytest.fixture
+def network(tmp_path):
+    with network_in_memory(tmp_path, []) as network:
+        yield network
+
+
+@pytest.mark.parametrize(
+    ("model", "fields", "options"),
+    [(build, {}, {}), (build(), {"seed": 3}, {"public_seed": True}), (build(), {"local": "b"}, {})],
+)
+def test_the_only_trainer_of_a_task_gets_the_same_model_alone(network, model, fields, options):
+    me, weights = network["North"], fl.weights_of(build, local=fields.pop("local", ()))
+    me.create_task("t", weights, trainers=["North"], rounds=3, **fields)
+    me.train("t", records(60, 0), holdout=records(40, 1), **CODE | {"model": model}, **options)
+
+    compared = me.compare("t", 3)
+
+    assert compared.own == compared.common
+    assert (compared.verdict, compared.intervals["loss"]) == ("none", (0, 0))
+
+
+@pytest.mark.parametrize("fields", [{}, {"seed": 5}])
+@pytest.mark.parametrize("kind", [NumpyTrainer, type("Custom", (NumpyTrainer,), {})])
+def test_so_does_the_only_trainer_of_a_task_that_describes_its_training(tmp_path, kind, fields):
+    with network_in_memory(tmp_path, [], [kind(records(60, 0), records(40, 1))], ["North"]) as network:
+        me = network["North"]
+        me.create_task("t", describe_mlp([len(TRUTH), 4, 1], "mean_squared_error"), rounds=3, **fields)
+        me.run("t")
+
+        compared = me.compare("t")
+
+    assert (compared.verdict, compared.share) == ("none", pytest.approx(0, abs=1e-6))
+
+
+def test_a_small_organisation_is_told_its_gain_and_nothing_else_changes(network):
+    data = {"North": records(5, 0), "South": records(200, 1), "East": records(200, 2)}
+    held_out, me = records(90, 3), network["North"]
+    me.create_task("t", fl.weights_of(build, local="b"), rounds=4, training={"steps": 10})
+    result = network.train("t", data, holdout=dict.fromkeys(data, held_out), **CODE)
+    files = {path: path.read_bytes() for path in me.private.rglob("*") if path.is_file()}
+
+    compared = me.compare("t", 4)
+
+    assert compared.common == pytest.approx(evaluate(result.model, held_out))
+    assert (compared.verdict, compared.records) == ("common", 90)
+    assert str(compared).endswith(
+        "On your 90 held-out records, the common model has the lower loss. This allows for chance in the held-out "
+        "records, but not for chance in training."
+    )
+    assert {path: path.read_bytes() for path in me.private.rglob("*") if path.is_file()} == files
+    assert me.evaluate(result.committed)["loss"] == compared.common["loss"]
+
+
+def test_with_one_record_in_each_group_the_interval_of_a_mean_is_that_of_the_paired_t_test():
+    common, own = np.random.default_rng(0).exponential(size=(2, 15))
+
+    def measured(losses):
+        return [{"loss": losses.mean()}, *({"loss": np.delete(losses, row).mean()} for row in range(15))]
+
+    compared = MetricComparison.of("t", 1, 15, measured(common), measured(own))
+
+    expected = stats.t.interval(0.95, 14, (common - own).mean(), stats.sem(common - own))
+    assert compared.intervals["loss"] == pytest.approx(expected)
+
+
+@pytest.mark.parametrize(
+    ("holdout", "measure", "why"),
+    [
+        (records(9, 1), evaluate, "they are too few"),
+        (object(), lambda model, _: evaluate(model, records(40, 1)), "cannot be measured on parts of them"),
+    ],
+)
+def test_without_an_interval_the_comparison_says_why(network, holdout, measure, why):
+    me = network["North"]
+    me.create_task("t", fl.weights_of(build), trainers=["North"], rounds=1)
+    me.train("t", records(60, 0), holdout=holdout, **CODE | {"evaluate": measure})
+
+    compared = me.compare("t")
+
+    assert (compared.verdict, compared.intervals) == ("few", {})
+    assert why in str(compared)
+
+
+def test_a_loop_or_a_fit_without_a_holdout_cannot_be_compared(network):
+    me, model = network["North"], build()
+    me.create_task("t", fl.weights_of(build), trainers=["North"], rounds=1)
+    for job in me.rounds("t", model, records(60, 0), holdout=0.3, evaluate=evaluate):
+        fit(model, job)
+
+    with pytest.raises(DataError, match="A client or a loop cannot be compared"):
+        me.compare("t")
+    me.train("t", records(60, 0), model=build, fit=fit)
+    with pytest.raises(DataError, match="nothing to evaluate models with"):
+        me.compare("t")

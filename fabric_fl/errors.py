@@ -87,6 +87,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── PeopleError                      the list of colleagues cannot be read or changed, or lacks a person
     ├── PlanError                        a task differs from its plan, or the plan has expired
     ├── ProfileError                     an organisation's folder or profile is not valid
+    ├── ReceiptError                     a model's receipt cannot be had from the peers, or is not valid
     ├── RoleMissing                      a person lacks the role for an action in the web interface
     ├── SchemaError                      a schema is not valid
     │   └── CrossingFileError            a file of a linked analysis is not valid

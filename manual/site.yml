@@ -76,6 +76,7 @@ nav:
           - Kubernetes: kubernetes.md
           - devnet.md
       - Audit:
+          - model-files.md
           - verification.md
           - With Fabric's command line: audit.md
   - Tables and analyses:

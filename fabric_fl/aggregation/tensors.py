@@ -27,9 +27,24 @@ _UNNAMEABLE = re.compile(r"[^A-Za-z0-9_.>/-]")
 
 def numbered(names: Iterable[str]) -> tuple[str, ...]:
     """Prefix each name with its position, so that sorted order is model order: `000:dense/kernel`."""
-    plain = [_UNNAMEABLE.sub("_", name.removesuffix(":0"))[:200] or "_" for name in names]
+    plain = [storable_name(name) for name in names]
     width = _index_digits(len(plain))
     return tuple(f"{index:0{width}d}:{name}" for index, name in enumerate(plain))
+
+
+def storable_name(name: str) -> str:
+    """Return a library's name for an array in the characters and the length that a blob allows."""
+    return _UNNAMEABLE.sub("_", name.removesuffix(":0"))[:200] or "_"
+
+
+def without_index(name: str) -> str:
+    """Return a tensor's name without its position prefix: `dense/kernel` for `000:dense/kernel`."""
+    return name.partition(":")[2]
+
+
+def is_variance(name: str) -> bool:
+    """Return whether a tensor is a running variance. If rounding has made one negative, models load it as 0."""
+    return name.endswith(("running_var", "moving_variance"))
 
 
 def _index_digits(count: int) -> int:

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl._command_text import command_line
+from fabric_fl._output_files import new_file
 from fabric_fl.cli.data import with_corrections, with_reading
-from fabric_fl.cli.support.files import new_file, require_files
+from fabric_fl.cli.support.files import require_files
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.saved_data_args import share_or_file, with_confirmed

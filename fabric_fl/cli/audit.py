@@ -6,39 +6,20 @@ import dataclasses
 import shutil
 import sys
 import tempfile
-import traceback
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import click
 
-from fabric_fl.cli.support.files import new_file, output_argument
+from fabric_fl._output_files import new_file
+from fabric_fl.cli.support.check_status import reserving_status_1
+from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
-from fabric_fl.cli.support.lazy import handle_errors
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.verify_output import rounds_phrase, verified_rows, verified_value
 from fabric_fl.ledger.display_names import called, joined
-
-_FAILED = 4  # the exit code if the audit could not be made
-_INTERRUPTED = 130
-
-
-@contextmanager
-def _reserving_status_1() -> Iterator[None]:
-    """Turn errors in an audit command into exit codes other than 1, which scripts take to mean a failed check."""
-    try:
-        with handle_errors(_FAILED):
-            yield
-    except click.UsageError:
-        raise
-    except KeyboardInterrupt:
-        sys.exit(_INTERRUPTED)
-    except Exception:  # noqa: BLE001 -- Python itself would exit with 1
-        traceback.print_exc()
-        sys.exit(_FAILED)
 
 
 class _TaskOrCommand(Group):
@@ -90,7 +71,7 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
 
     # Recomputed models are only compared, so a temporary directory is enough.
     with (
-        _reserving_status_1(),
+        reserving_status_1(),
         open_session(profile) as session,
         tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder,
     ):
@@ -146,7 +127,7 @@ def verify_(file: Path, roots: Path | None, out: Output) -> None:
     from fabric_fl.audit import verify
     from fabric_fl.audit.roots import read_roots
 
-    with _reserving_status_1():
+    with reserving_status_1():
         checked = verify(file, None if roots is None else read_roots(roots))
     out.table(
         ("WHAT", "WHERE", "WHO", "RESULT"), verified_rows(checked, compare=roots is None), verified_value(checked)

@@ -470,7 +470,7 @@ def preview(
     """
     from datetime import UTC, datetime
 
-    from fabric_fl.cli.support.files import new_file
+    from fabric_fl._output_files import new_file
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.learning.registry import kind_of
     from fabric_fl.ledger.masked_weights import MaskedTasks

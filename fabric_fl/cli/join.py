@@ -16,9 +16,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl._output_files import new_file
 from fabric_fl.cli.data import with_reading
 from fabric_fl.cli.network import offer_download
-from fabric_fl.cli.support.files import new_file, require_files
+from fabric_fl.cli.support.files import require_files
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import home_option
 from fabric_fl.cli.support.session import open_session, with_profile

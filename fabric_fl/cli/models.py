@@ -1,8 +1,10 @@
-"""`fabric-fl models`: list, fetch and export committed models, and predict with them."""
+"""`fabric-fl models`: list, fetch, export and verify committed models, and predict with them."""
 
 from __future__ import annotations
 
+import hashlib
 import shutil
+import sys
 from collections.abc import Mapping
 from contextlib import nullcontext
 from functools import partial
@@ -12,12 +14,14 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl._command_text import command_line
+from fabric_fl._output_files import new_file
 from fabric_fl.cli.calculator import calculator
 from fabric_fl.cli.data import with_reading
 from fabric_fl.cli.models_check import check
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.bestmodel import choose_model_number
-from fabric_fl.cli.support.files import new_file
+from fabric_fl.cli.support.check_status import reserving_status_1
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, label, with_output
 from fabric_fl.cli.support.revocation_warning import warn_revoked
@@ -30,11 +34,12 @@ from fabric_fl.plugins import import_object
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
+    from fabric_fl.models import CommittedModel
 
 
 @click.group(cls=Group)
 def models() -> None:
-    """List, show, use, check and export committed models."""
+    """List, show, use, check, export and verify committed models."""
 
 
 models.add_command(check)
@@ -98,7 +103,7 @@ def fetch(task: str, number: int | None, target: Path, profile: Path, out: Outpu
     "--as",
     "form",
     type=click.Choice(list(export_forms())),
-    help="The format: for Keras, PyTorch (its whole state), ONNX, XGBoost, TFF or arrays. Default: by the extension.",
+    help="The format: for Keras, PyTorch (its whole state), ONNX, XGBoost, TFF or arrays. Default: by extension.",
 )
 @click.option(
     "--out", "target", required=True, type=click.Path(path_type=Path), help="A file; with --as tff a new folder."
@@ -109,38 +114,95 @@ def fetch(task: str, number: int | None, target: Path, profile: Path, out: Outpu
 def export(task: str, number: int | None, form: str | None, target: Path, profile: Path, out: Output) -> None:
     """Export a committed model of TASK, for use without fabric-fl or without a network.
 
-    For the very bytes whose digest is on the ledger, run `models fetch TASK --out FILE`.
+    A .safetensors, .npz or .flmodel file carries a proof, which anyone can check with `models verify FILE`. The printed
+    checksum is the file's. For the very bytes whose digest is on the ledger, run `models fetch TASK --out FILE`.
     """
-    is_chosen, form = form is not None, form or _format_of(target, export_forms(), "keras")
-    _require_fitting(target, form)
+    if form is not None:
+        _require_fitting(target, form)
     from fabric_fl.aggregation import read_model, read_state
-    from fabric_fl.models import CommittedModels
+    from fabric_fl.exports.writing import label_and_prove, personal_layers_notice
+    from fabric_fl.models import CommittedModel, CommittedModels
 
-    is_file = bool(export_forms()[form].suffix)
-    with new_file(target) if is_file else nullcontext(target) as place:
-        with open_session(profile) as session:
-            record = session.ledger.task(task)
-            if not is_chosen:  # The extension is not enough: several kinds of model export .safetensors files.
-                form = _format_of(target, kind_of(record.model.kind).exports, form)
-            exported = export_of(record.model.kind, form)
-            if exported.state and number is None:  # Optimizer state is for resuming, so use the newest model.
-                number = session.ledger.latest_model(task).j
-            wanted = choose_model_number(session.ledger, task, number)
-            committed = CommittedModels(session.ledger, session.reader, record)
-            weights = committed.weights(wanted)
-            state = committed.files(wanted).state if exported.state else None
-            warn_revoked(session.ledger, task, wanted)
-        model = read_model(weights.path, weights.digest, weights.size)
-        value = {"task": task, "model": wanted, "digest": weights.digest}
+    is_file = form is None or bool(export_forms()[form].suffix)
+    with new_file(target) if is_file else nullcontext(target) as place, open_session(profile) as session:
+        record = session.ledger.task(task)
+        exported = export_of(record.model.kind, form or _format_of(target, task, kind_of(record.model.kind).exports))
+        if exported.state and number is None:  # Optimizer state is for resuming, so use the newest model.
+            number = session.ledger.latest_model(task).j
+        wanted = choose_model_number(session.ledger, task, number)
+        committed = CommittedModels(session.ledger, session.reader, record)
+        weights = committed.weights(wanted)
+        state = committed.files(wanted).state if exported.state else None
+        warn_revoked(session.ledger, task, wanted)
+        model = CommittedModel(record, wanted, weights.digest, read_model(weights.path, weights.digest, weights.size))
         step = None if state is None else read_state(state.path, state.digest, state.size)
-        written = import_object(exported.write)(place, record, wanted, model, step)
-    value |= {"file": str(target)} if is_file else {"folder": str(target), "version": wanted}
-    out.text(f"{weights.digest}  {target if is_file else written}", value)
+        written = import_object(exported.write)(place, record, wanted, model.weights, step)
+        notice = is_file and label_and_prove(place, target, model, partial(session.ledger.receipt, task, wanted))
+    value = {"task": task, "model": wanted, "digest": weights.digest}
+    if not is_file:
+        out.text(str(written), value | {"folder": str(target), "version": wanted})
+        return
+    verify_command = command_line("models", "verify", str(target))
+    proven = f"{target} has model {wanted} of {task}, with its proof. Anyone can check it with `{verify_command}`."
+    for sentence in filter(None, (notice or proven, personal_layers_notice(model), _adapter_notice(model, exported))):
+        click.echo(sentence, err=True)
+    with target.open("rb") as file:
+        checksum = hashlib.file_digest(file, "sha256").hexdigest()
+    out.text(f"{checksum}  {target}", value | {"file": str(target), "sha256": checksum})
 
 
-def _format_of(target: Path, forms: Mapping[str, Export], otherwise: str) -> str:
-    """Return the export format that matches the file's extension, or `otherwise`."""
-    return next((name for name, form in forms.items() if form.suffix == target.suffix != ""), otherwise)
+@models.command()
+@click.argument("file", type=click.Path(path_type=Path, exists=True))
+@click.option(
+    "--roots",
+    type=click.Path(path_type=Path, exists=True),
+    help="The members' root certificates, which you trust: a PEM file, or a folder of them. "
+    "Without it, compare the printed fingerprints.",
+)
+@click.option("--task", help="The task to which the model must belong.")
+@with_output
+def verify(file: Path, roots: Path | None, task: str | None, out: Output) -> None:
+    """Check without a network whether the arrays in FILE are a committed model, and who attested it.
+
+    FILE is a .safetensors, .npz or .flmodel file, or a folder of PEFT or Transformers. No code of it is run. The exit
+    code is 1 if the check fails, and 4 if it could not be made.
+    """
+    from fabric_fl.audit.roots import read_roots
+    from fabric_fl.cli.support.model_verdict import verdict_text, verdict_value
+    from fabric_fl.exports.verification import verify_model
+
+    is_trusted = roots is not None
+    with reserving_status_1():
+        checked = verify_model(file, None if roots is None else read_roots(roots), task)
+    out.text(verdict_text(file, checked, is_trusted=is_trusted), verdict_value(file, checked, is_trusted=is_trusted))
+    if checked.failure:
+        sys.exit(1)
+
+
+def _adapter_notice(model: CommittedModel, exported: Export) -> str:
+    """Return how to load LoRA adapters by their names in the task, which PEFT's own loaders ignore; "" without any."""
+    is_by_name = exported.suffix in (".safetensors", ".npz") and not exported.code
+    if not (is_by_name and any(".lora_" in name for name in model.tensors.names)):
+        return ""
+    return (
+        "Load these adapters with `peft_model.get_base_model().load_state_dict(tensors, strict=False)`: PEFT's own "
+        "loaders ignore their names. `result.save(FOLDER)` writes a folder for `PeftModel.from_pretrained`."
+    )
+
+
+def _format_of(target: Path, task: str, forms: Mapping[str, Export]) -> str:
+    """Return the name of the first export format that has the file's extension.
+
+    Raises:
+        BadParameter: The task's kind has export formats, and none has this extension.
+    """
+    for name, form in forms.items():
+        if form.suffix == target.suffix != "":
+            return name
+    if suffixes := dict.fromkeys(form.suffix for form in forms.values() if form.suffix):
+        advice = f"for a model of {task}, choose a name that ends in {' or '.join(suffixes)}"
+        raise click.BadParameter(advice, param_hint="--out")
+    return target.suffix or "a file"  # `export_of` says what the kind offers instead.
 
 
 def _require_fitting(target: Path, form: str) -> None:
@@ -153,7 +215,7 @@ def _require_fitting(target: Path, form: str) -> None:
     forms = export_forms()
     suffix = forms[form].suffix
     if suffix and target.suffix != suffix:  # Keras chooses the format by the extension.
-        wrong = f"the file's name ends in {suffix}"
+        wrong = f"with --as {form}, choose a name that ends in {suffix}"
     elif not suffix and target.suffix and target.suffix in {other.suffix for other in forms.values()}:
         wrong = f"with --as {form} it is a folder, not a {target.suffix} file"
     elif not suffix and not target.absolute().parent.is_dir():

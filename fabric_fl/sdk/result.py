@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.data.words import folded
@@ -14,6 +15,7 @@ from fabric_fl.learning import NoData
 from fabric_fl.learning.tff.model import KIND as KERAS
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import distinct, listed, named
+from fabric_fl.ledger.receipts import Receipt, ReceiptError
 from fabric_fl.models import CommittedModel
 from fabric_fl.notebook import plot_contributions, plot_history
 from fabric_fl.reporting.contributions import Contributions, contributions
@@ -180,6 +182,7 @@ class Result:
     history: History
     _build: Callable[[], Any] = field(compare=False)
     problems: tuple[TaskProblem, ...] = ()
+    _receipt: Receipt | str = field(default="the peers were not asked for one", compare=False)  # or why there is none
 
     @classmethod
     def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any]) -> Result:
@@ -198,7 +201,8 @@ class Result:
         rows = rows_of(ledger, earlier, models, round_metrics(settled, openings))
         evidence.read(models, settled, openings)
         scores = _read_scores(ledger, task, board, openings)
-        return cls(model, scores, History(rows, task), build, _with_names(task_problems(evidence), ledger))
+        problems = _with_names(task_problems(evidence), ledger)
+        return cls(model, scores, History(rows, task), build, problems, _receipt_or_reason(ledger, model))
 
     @classmethod
     def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
@@ -231,6 +235,28 @@ class Result:
         """SHA-256 of the model's file, as on the ledger."""
         return self.committed.digest
 
+    def save(self, path: str | Path) -> Path:
+        """Write the last committed model to a file, with a proof that `fabric-fl models verify` checks offline.
+
+        It needs no connection. If the file cannot carry a proof, it is still written, with a warning.
+
+        Args:
+            path: A name that ends in `.safetensors` or `.npz`, or in another extension that the task exports.
+                For your own Keras model it may end in `.keras`, and for a model of PEFT or Transformers it may be a new
+                folder.
+
+        Raises:
+            FabricFLError: The model has no such format, or the file cannot be written.
+        """
+        from fabric_fl.exports.writing import save
+
+        def receipt() -> Receipt:
+            if isinstance(self._receipt, str):
+                raise ReceiptError(self._receipt)
+            return self._receipt
+
+        return save(Path(path), self.committed, self._build, receipt)
+
     def __getstate__(self) -> dict[str, Any]:
         # `_build` refers to the trainer, and so to the organisation's data, which must not get into the file.
         task, build = self.committed.task, partial(_from_task, self.committed)
@@ -238,13 +264,21 @@ class Result:
         if task.own or task.model.kind != KERAS:
             with suppress(FabricFLError):  # An auditor may not have the model's code.
                 build = partial(_given, self.model)
-        return {name: getattr(self, name) for name in ("committed", "scores", "history", "problems")} | {
+        return {name: getattr(self, name) for name in ("committed", "scores", "history", "problems", "_receipt")} | {
             "_build": build
         }
 
     def __repr__(self) -> str:
         lost = f", left_out={self.left_out}" if self.left_out else ""
         return f"Result({self.committed.task.id!r}, number={self.number}, digest={self.digest[:12]}…{lost})"
+
+
+def _receipt_or_reason(ledger: FLLedger, model: CommittedModel) -> Receipt | str:
+    """Return a model's receipt, or why there is none. It is asked for now, because `save` may follow the connection."""
+    try:
+        return ledger.receipt(model.task.id, model.number)
+    except FabricFLError as error:
+        return error.message
 
 
 def _from_task(model: CommittedModel) -> Any:

@@ -176,7 +176,8 @@ def use_command(task: Mapping[str, Any]) -> str:
     # The members of a numpy task may lack TensorFlow, which its export for Keras needs.
     is_file_useful = can_predict(task) or task["model"]["kind"] == NUMPY
     useful = {name: form for name, form in kind.exports.items() if not form.code and (name != "file" or is_file_useful)}
-    suffix = next((form.suffix for form in useful.values() if form.suffix), "")
+    with_code = {form.suffix for form in kind.exports.values() if form.code}  # Such an extension chooses that format.
+    suffix = next((form.suffix for form in useful.values() if form.suffix and form.suffix not in with_code), "")
     if suffix:
         return f"fabric-fl models export {name} --out {name}{suffix}"
     if kind.results:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from fabric_protos.gateway import gateway_pb2
 
 from hlf import protoutil
@@ -43,8 +45,12 @@ class Proposal(Signable):
         )
         return bytes(self._client.evaluate(request, timeout).result.payload)
 
-    def endorse(self, *, timeout: float | None = None) -> Transaction:
+    def endorse(self, *, timeout: float | None = None, organizations: Sequence[str] = ()) -> Transaction:
         """Collect the endorsements that the chaincode's policy requires, and return the transaction to submit.
+
+        Args:
+            timeout: Seconds to wait; by default the gateway's.
+            organizations: MSP ids of the endorsers to ask in this call, in place of the proposal's own choice.
 
         Raises:
             EndorseError: Too few organisations endorsed, their results differ, or the chaincode returned an error.
@@ -54,7 +60,7 @@ class Proposal(Signable):
             transaction_id=self.transaction_id,
             channel_id=self._channel_name,
             proposed_transaction=self._proposed.proposal,
-            endorsing_organizations=self._proposed.endorsing_organizations,
+            endorsing_organizations=organizations or self._proposed.endorsing_organizations,
         )
         response = self._client.endorse(request, timeout)
         prepared = gateway_pb2.PreparedTransaction(

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import re
 import subprocess
 import sys
 import tarfile
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -140,7 +142,11 @@ def test_a_committed_model_and_one_rebuilt_without_a_member_are_exported_as_plai
     done = export(tasks, "--out", newest, "--format", "json")
     assert done.exit_code == 0, done.stderr
     digest = tasks.ledgers["Org1MSP"].latest_model(TASK).digest
-    assert json.loads(done.stdout) == {"task": TASK, "model": 2, "digest": digest, "file": newest}
+    checksum = hashlib.sha256(Path(newest).read_bytes()).hexdigest()
+    assert json.loads(done.stdout) == {"task": TASK, "model": 2, "digest": digest, "file": newest, "sha256": checksum}
+    assert "carries no proof" in done.stderr
+    with zipfile.ZipFile(newest) as archive:
+        assert json.loads(archive.comment)["fabric-fl.digest"] == digest
     done = command(tasks, "audit", "replay", TASK, "--without", "Org3MSP", "--output", rebuilt)
     assert done.exit_code == 0, done.stderr
     assert "Org1MSP, Org2MSP\n" in done.stdout
@@ -148,6 +154,16 @@ def test_a_committed_model_and_one_rebuilt_without_a_member_are_exported_as_plai
     rows = np.eye(4, dtype=np.float32).tolist()
     expected = [[weight + BIAS_2] for weight in KERNEL_2]
     assert printed(WITH_KERAS, json.dumps(rows), newest, rebuilt) == [expected, expected]
+
+
+def test_a_keras_model_verifies_as_npz_and_its_arrays_are_in_the_order_of_set_weights(
+    tasks: Tasks, tmp_path: Path
+) -> None:
+    assert export(tasks, "--out", tmp_path / "model.npz").exit_code == 0
+
+    assert CliRunner().invoke(main, ["models", "verify", str(tmp_path / "model.npz")]).exit_code == 0
+    with np.load(tmp_path / "model.npz") as arrays:
+        assert [array.ravel().tolist() for array in arrays.values()] == [KERNEL_2, [BIAS_2]]
 
 
 def roots(tasks: Tasks, file: Path) -> bytes:
@@ -189,8 +205,10 @@ def test_every_command_of_the_page_runs_and_tff_goes_on_from_what_the_last_one_w
     ("arguments", "complaint"),
     [
         ((), "Missing option '--out'"),
-        (("--out", "model.h5"), "the file's name ends in .keras"),
-        (("--out", "model.onnx"), "which is not exported as onnx"),
+        (("--out", "model.h5"), "choose a name that ends in .flmodel or .keras or .safetensors or .npz"),
+        (("--out", "model.onnx"), "choose a name that ends in .flmodel or .keras"),
+        (("--out", "model.onnx", "--as", "onnx"), "which is not exported as onnx"),
+        (("--out", "model.h5", "--as", "keras"), "with --as keras, choose a name that ends in .keras"),
         (("--out", "model.keras", "--as", "tff"), "a folder, not a .keras file"),
         (("--out", "missing/model", "--as", "tff"), "there is no folder"),
         (("--out", "missing/model.keras"), "FL-OUTPUT-FILE"),

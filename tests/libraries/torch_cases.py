@@ -28,6 +28,7 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.cli import main
 from fabric_fl.coordinator import read_task_file
 from fabric_fl.data import DataSpec, read_schema
+from fabric_fl.exports.model_file import add_label
 from fabric_fl.learning import (
     DataError,
     ModelError,
@@ -248,7 +249,9 @@ def test_exports_are_the_factorys_own_module_with_the_adapters_in_it(task_file, 
     net = sys.modules["clinic_models"].net(10)
     net.load_state_dict(load_file(state))
     np.testing.assert_allclose(net(torch.tensor(X[:20])).detach().numpy(), expected, atol=1e-4)
+    add_label(onnx, {"fabric-fl.task": "scans"})
     session = onnxruntime.InferenceSession(onnx, providers=["CPUExecutionProvider"])
+    assert session.get_modelmeta().custom_metadata_map["fabric-fl.task"] == "scans"
     np.testing.assert_allclose(session.run(None, {"examples": X[:20]})[0], expected, atol=1e-4)
     assert {file.name for file in tmp_path.iterdir()} >= {"scans.onnx", "scans.safetensors"}
     assert not list(tmp_path.glob("*.data"))  # ONNX in one file

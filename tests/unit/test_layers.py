@@ -17,7 +17,7 @@ from core_alone import PLUG_INS, TABLE_READERS
 
 ROOT = Path(__file__).parents[2]
 ABOVE = {"audit", "cli", "web", "workspace", "devices", "reporting", "network", "participant", "jobs", "tasks", "sdk"}
-ABOVE |= {"flower", "notebook", "testing"}
+ABOVE |= {"exports", "flower", "notebook", "testing"}
 # By part, the parts that it never imports.
 FORBIDDEN = {
     "blobs": ABOVE | {"learning", "ledger", "scoring"},
@@ -32,6 +32,7 @@ FORBIDDEN = {
     "workspace": {"audit", "cli", "web", "network", "participant"},
     "web": {"audit", "cli", "network", "participant", "jobs"},
     "audit": ABOVE - {"audit"},
+    "exports": ABOVE - {"exports"},
     "analyses": ABOVE - {"analyses", "jobs", "reporting", "tasks"},
     "tabular": (ABOVE - {"jobs", "reporting", "tasks"}) | {"analyses"},
     "data": ABOVE | {"aggregation", "blobs", "learning", "ledger", "scoring"},

@@ -1,19 +1,15 @@
-"""Check a command's input files early, and write its output files atomically."""
+"""Check a command's input files early, and take the path of its output."""
 
 from __future__ import annotations
 
 import difflib
-import os
-import secrets
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
 import click
 
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import sync
 
 F = TypeVar("F", bound=Callable[..., Any])
 _OUT = "fabric_fl.out"
@@ -78,38 +74,3 @@ def output_argument(name: str, kind: click.Path) -> Callable[[F], F]:
         help=f"Another way to give {name.upper()}.",
     )
     return lambda command: argument(option(command))
-
-
-@contextmanager
-def new_file(path: Path) -> Iterator[Path]:
-    """Write a file atomically: yield a temporary path, then sync it and rename it to `path`.
-
-    An existing file is kept until the rename. Enter the context before any long work, so that an unwritable path fails
-    at once.
-
-    Raises:
-        FabricFLError: The file cannot be written (FL-OUTPUT-FILE). Nothing was changed.
-    """
-    target = Path(os.path.realpath(path))  # Write to a symbolic link's target, and keep the link.
-    temporary = target.with_name(f".{secrets.token_hex(8)}-{target.name}")  # Keras reads the format from the extension.
-    try:
-        _reject_non_regular_file(target)
-        temporary.touch(exist_ok=False)
-        yield temporary
-        sync(temporary)
-        temporary.replace(target)
-        sync(target.parent)  # Otherwise a power failure could undo the rename.
-    except OSError as error:
-        raise FabricFLError(
-            f"cannot write {path}: {error.strerror or error}",
-            code="FL-OUTPUT-FILE",
-            remedy="Choose a folder that exists, is writable and has free space. Nothing was changed.",
-        ) from error
-    finally:
-        with suppress(OSError):  # The file was renamed, or the error is already being reported.
-            temporary.unlink()
-
-
-def _reject_non_regular_file(target: Path) -> None:
-    if target.exists() and not target.is_file():
-        raise OSError("it is not a plain file")

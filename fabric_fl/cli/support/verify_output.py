@@ -22,7 +22,7 @@ def verified_rows(verification: Verification, *, compare: bool) -> Iterator[Row]
         compare: Whether the reader must still check the export's root certificates, because no trusted ones were given.
     """
     for row in _detail_rows(verification):
-        yield tuple(_escape_control_characters(cell) if isinstance(cell, str) else cell for cell in row)  # type: ignore[misc]
+        yield tuple(escape_control_characters(cell) if isinstance(cell, str) else cell for cell in row)  # type: ignore[misc]
     yield (
         _verdict_label(verification),
         f"{verification.blocks} blocks",
@@ -85,7 +85,7 @@ def _dissent_row(finding: Finding) -> Row:
     return finding.what, finding.where, finding.organisation, finding.message
 
 
-def _escape_control_characters(text: str) -> str:
+def escape_control_characters(text: str) -> str:
     """Replace unprintable characters with Python escapes, so that untrusted text cannot control the terminal."""
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)
 

@@ -21,6 +21,9 @@ if TYPE_CHECKING:
     from fl_chaincode.records import Task
     from fl_chaincode.specification import ModelSpec
 
+_SAVE_ARRAYS = "fabric_fl.learning.own_code.models:save_arrays"
+_ARRAY_EXPORTS = {"arrays": Export(_SAVE_ARRAYS, ".safetensors"), "npz": Export(_SAVE_ARRAYS, ".npz")}
+
 
 class _SmallNetwork(ModelKind):
     """A kind whose task files can ask for a network with one hidden layer."""
@@ -29,7 +32,7 @@ class _SmallNetwork(ModelKind):
         "hidden": "the number of hidden units, or 0 for none; by default 16, and 0 with `privacy`"
     }
     metrics = True
-    exports = FILE_EXPORT | {"keras": Export("fabric_fl.learning.models.export:save_keras", ".keras")}
+    exports = FILE_EXPORT | {"keras": Export("fabric_fl.learning.models.export:save_keras", ".keras")} | _ARRAY_EXPORTS
 
     def describe(self, request: ModelRequest) -> ModelDescription:
         from fabric_fl.learning.models.defaults import describe_requested
@@ -147,6 +150,7 @@ class TorchKind(ModelKind):
     exports = FILE_EXPORT | {
         "torch": Export("fabric_fl.learning.torch.export:save_state", ".safetensors", code=True),
         "onnx": Export("fabric_fl.learning.torch.export:save_onnx", ".onnx", code=True),
+        **_ARRAY_EXPORTS,
     }
 
     def describe(self, request: ModelRequest) -> ModelDescription:
@@ -179,7 +183,7 @@ class TorchKind(ModelKind):
 class WeightsKind(ModelKind):
     """Named arrays, which each organisation trains with its own code."""
 
-    exports: Mapping[str, Export] = {"arrays": Export("fabric_fl.learning.own_code.models:save_arrays", ".safetensors")}
+    exports: Mapping[str, Export] = _ARRAY_EXPORTS
 
     def own_code(self, task: Task, site: Site, data: Any, holdout: Any, options: Mapping[str, Any]) -> Trainer:
         from fabric_fl.learning.own_code.factory import own_code_trainer

@@ -12,11 +12,11 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.aggregation import Tensors
+from fabric_fl.aggregation.tensors import without_index
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.roles import Part
-from fabric_fl.learning.own_code.weights import without_index
 from fl_chaincode.records import Task
 
 

@@ -10,9 +10,11 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import BlobError, ModelBlob, StateBlob, Tensors
+from fabric_fl.aggregation.tensors import is_variance, without_index
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.library_lookup import libraries_for, library_of
+from fabric_fl.learning.models.array_files import write_arrays
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.nested_arrays.library import NestedArrays
@@ -20,8 +22,7 @@ from fabric_fl.learning.own_code.accounting import short_checksum
 from fabric_fl.learning.own_code.architecture import KIND, LOSS, Architecture, Unsent
 from fabric_fl.learning.own_code.array_weights import ArrayLibrary
 from fabric_fl.learning.own_code.roles import CHOICES, Role, matching, require_patterns
-from fabric_fl.learning.own_code.weights import Weights, without_index
-from fabric_fl.learning.torch.runtime import require_package
+from fabric_fl.learning.own_code.weights import Weights
 from fl_chaincode.records import Task
 
 _LISTED = 4096  # The most values of unsent arrays, in total, that a task lists.
@@ -130,10 +131,7 @@ def copy_of(model: Any) -> Any:
 
 def values_of(model: ModelBlob) -> list[Array]:
     """Return a model's weight arrays, with any running variance that rounding has made negative set to 0."""
-    return [
-        np.maximum(array, np.float32(0)) if name.endswith(("running_var", "moving_variance")) else array
-        for name, array in model.tensors.items()
-    ]
+    return [np.maximum(array, np.float32(0)) if is_variance(name) else array for name, array in model.tensors.items()]
 
 
 def arrays_by_name(_task: Task, model: ModelBlob) -> dict[str, Array]:
@@ -144,15 +142,8 @@ def arrays_by_name(_task: Task, model: ModelBlob) -> dict[str, Array]:
 
 
 def save_arrays(place: Path, task: Task, _number: int, model: ModelBlob, _state: StateBlob | None) -> Path:
-    """Write a model's arrays by name, as safetensors.
-
-    Raises:
-        LearningUnavailableError: The package safetensors is not installed.
-    """
-    require_package("safetensors", "safetensors")
-    from safetensors.numpy import save_file
-
-    save_file(arrays_by_name(task, model), place)
+    """Write a model's arrays by name, as safetensors or npz. The extension of `place` decides."""
+    write_arrays(place, arrays_by_name(task, model))
     return place
 
 

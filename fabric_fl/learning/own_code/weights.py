@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import Layout
-from fabric_fl.aggregation.tensors import numbered
+from fabric_fl.aggregation.tensors import numbered, without_index
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.nested_arrays.convert import as_array
@@ -50,6 +50,11 @@ class Weights(ABC):
     def sent(self) -> list[Part]:
         """The arrays that updates contain, in the task's order once `arrange` was called."""
         return [self.parts[place] for place in self._sent_places]
+
+    @property
+    def sent_places(self) -> Sequence[int]:
+        """The position in `parts` of each array of `sent`."""
+        return self._sent_places
 
     @property
     def undistributed(self) -> Any:
@@ -171,11 +176,6 @@ def _is_replaced(part: Part) -> bool:
 
 def _type_name(part: Part) -> str:
     return str(getattr(part.value.dtype, "name", part.value.dtype)).removeprefix("torch.")
-
-
-def without_index(name: str) -> str:
-    """Return a tensor's name without its position prefix: `dense/kernel` for `000:dense/kernel`."""
-    return name.partition(":")[2]
 
 
 def shape_difference(shapes: Sequence[tuple[int, ...]], layout: Layout) -> str:

@@ -1,0 +1,228 @@
+"""Receipts: a model's record on the ledger, signed by the peers of a majority of the members.
+
+A receipt is the response to the query `models:Read`, endorsed like a transaction and never submitted. It needs no rule
+of the contract, so every model that any release has committed can get one. It holds nothing of other tasks.
+"""
+
+from __future__ import annotations
+
+import time
+from base64 import b64decode, b64encode
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed, wait
+from dataclasses import dataclass
+from typing import Any, Self
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+from fabric_protos.common import configtx_pb2
+from fabric_protos.gateway import gateway_pb2
+from fabric_protos.peer import proposal_pb2, proposal_response_pb2
+
+from fabric_fl._text import count_of
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.newer_fields import without_newer_fields
+from fabric_fl.ledger.transport import parsed
+from fl_chaincode.records import Model
+from hlf import protoutil
+from hlf.channel.channelconfig import ChannelConfig
+from hlf.channel.policies import SignedData
+from hlf.channel.signaturecache import SignatureCache
+from hlf.gateway.errors import GatewayError
+from hlf.gateway.network import Network
+from hlf.gateway.proposal import Proposal
+from hlf.identity import CERTIFICATE_ERRORS
+from hlf.msp import MSP, MSPManager
+
+_QUERY = "models:Read"
+_TIMEOUT_S = 10.0  # for one peer's answer
+_GRACE_S = 1.0  # for the other peers, once a majority has answered
+_PATIENCE_S = 2.0  # A peer may not have the block of the model's commit yet.
+_PAUSE_S = 0.25
+
+
+class ReceiptError(FabricFLError):
+    """A model's receipt cannot be had from the peers, or is not valid."""
+
+    code = "FL-RECEIPT"
+    remedy = "Export the model again when the peers of more than half of the members answer."
+
+
+@dataclass(frozen=True)
+class Endorsed:
+    """What a valid receipt shows.
+
+    Attributes:
+        model: The model's record.
+        channel: Name of the channel whose ledger has it.
+        chaincode: Name of the contract.
+        signers: By MSP ID, the root certificate of each member whose peer has signed.
+    """
+
+    model: Model
+    channel: str
+    chaincode: str
+    signers: Mapping[str, x509.Certificate]
+
+
+@dataclass(frozen=True)
+class Receipt:
+    """The peers' signed response to a query for a model's record.
+
+    Attributes:
+        proposal: The query, without its signature. It binds the response to a channel, a contract and a function.
+        response: The `ProposalResponsePayload` that the peers have signed.
+        endorsements: Each peer's serialised identity and signature.
+        roots: The root certificates of each member that has peers, in PEM, by MSP ID.
+        intermediates: Their intermediate certificates, likewise.
+    """
+
+    proposal: bytes
+    response: bytes
+    endorsements: tuple[tuple[bytes, bytes], ...]
+    roots: Mapping[str, str]
+    intermediates: Mapping[str, str]
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the receipt as a JSON object, with its bytes in Base64."""
+        return {
+            "proposal": b64encode(self.proposal).decode(),
+            "response": b64encode(self.response).decode(),
+            "endorsements": [[b64encode(part).decode() for part in pair] for pair in self.endorsements],
+            "roots": dict(self.roots),
+            "intermediates": dict(self.intermediates),
+        }
+
+    @classmethod
+    def from_json(cls, value: Any) -> Self:
+        """Read what `to_json` has returned; raise `ReceiptError` for anything else."""
+        try:
+            signed = tuple((b64decode(peer), b64decode(signature)) for peer, signature in value["endorsements"])
+            roots, intermediates = (
+                {msp_id: str(pem) for msp_id, pem in value[name].items()} for name in ("roots", "intermediates")
+            )
+            return cls(b64decode(value["proposal"]), b64decode(value["response"]), signed, roots, intermediates)
+        except (AttributeError, KeyError, TypeError, ValueError) as error:
+            raise ReceiptError("the receipt is damaged") from error
+
+    def root_certificates(self) -> dict[str, tuple[x509.Certificate, ...]]:
+        """Return each member's root certificates, as the receipt itself states them."""
+        return {msp_id: msp.root_certs for msp_id, msp in self._msps().msps.items()}
+
+    def check(self) -> Endorsed:
+        """Check the signatures against the receipt's own roots, and return what was signed. Expiry is ignored.
+
+        Raises:
+            ReceiptError: No majority of peers has signed, or what they have signed is not a model's record.
+        """
+        msps = self._msps()
+        signed = (SignedData(self.response + peer, peer, signature) for peer, signature in self.endorsements)
+        identities = SignatureCache(msps).valid_identities(signed)
+        signers = {each.msp_id: msps[each.msp_id].chain(each)[-1] for each in identities if each.role == "peer"}
+        if 2 * len(signers) <= len(self.roots):
+            members = count_of(len(self.roots), "member")
+            raise ReceiptError(f"the receipt has valid signatures of {len(signers)} of {members}, which is no majority")
+        try:
+            query = protoutil.unpack_proposal(self.proposal)
+            payload = protoutil.unmarshal(proposal_response_pb2.ProposalResponsePayload, self.response)
+            action = protoutil.unmarshal(proposal_pb2.ChaincodeAction, payload.extension)
+        except protoutil.MalformedMessage as error:
+            raise ReceiptError("the receipt is damaged") from error
+        is_bound = payload.proposal_hash == query.hash and action.chaincode_id.name == query.chaincode
+        if not is_bound or query.input.args[:1] != [_QUERY.encode()] or action.response.status != 200:
+            raise ReceiptError("the peers have signed something other than a model's record")
+        model = parsed(lambda value: Model.from_json(without_newer_fields(Model, value)), action.response.payload)
+        return Endorsed(model, query.channel_id, query.chaincode, dict(sorted(signers.items())))
+
+    def _msps(self) -> MSPManager:
+        try:
+            return MSPManager(
+                {
+                    msp_id: MSP(msp_id, _parse(pem), (), _parse(self.intermediates.get(msp_id, "")), ed25519_keys=True)
+                    for msp_id, pem in self.roots.items()
+                }
+            )
+        except CERTIFICATE_ERRORS as error:
+            raise ReceiptError("the receipt's certificates are damaged") from error
+
+
+def request_receipt(network: Network, chaincode: str, task: str, number: int, consortium: Collection[str]) -> Receipt:
+    """Ask every member's peer to sign a model's record, and return the receipt. Nothing is written to the ledger.
+
+    Args:
+        network: The channel.
+        chaincode: Name of the contract.
+        task: ID of the task.
+        number: The model's number in its task.
+        consortium: MSP IDs of the consortium. On a shared channel, other organisations do not run the contract.
+
+    Raises:
+        ReceiptError: No majority of the members' peers has given the same answer.
+        GatewayError: The organisation's own peer does not answer.
+    """
+    members = _members_with_peers(network, consortium)
+    proposal = network.contract(chaincode).new_proposal(_QUERY, task, str(number))
+    deadline = time.monotonic() + _PATIENCE_S
+    while True:
+        answers = _ask_each(proposal, members)
+        votes = Counter(answer.response_payload_bytes for answer in answers.values())
+        response, count = votes.most_common(1)[0] if votes else (b"", 0)
+        if 2 * count > len(members):
+            break
+        if time.monotonic() > deadline:
+            raise ReceiptError(
+                f"the peers of only {count} of {count_of(len(members), 'member')} have signed its record"
+            )
+        time.sleep(_PAUSE_S)
+    agreeing = [answer for _, answer in sorted(answers.items()) if answer.response_payload_bytes == response]
+    return Receipt(
+        gateway_pb2.ProposedTransaction.FromString(proposal.get_bytes()).proposal.proposal_bytes,
+        response,
+        tuple((each.endorser, each.signature) for answer in agreeing for each in answer.endorsements),
+        {msp_id: _pem(msp.root_certs) for msp_id, msp in members.items()},
+        {msp_id: _pem(msp.intermediate_certs) for msp_id, msp in members.items() if msp.intermediate_certs},
+    )
+
+
+def _members_with_peers(network: Network, consortium: Collection[str]) -> dict[str, MSP]:
+    """Return the MSPs of the consortium's members on the channel, without guests, who have no Endorsement policy."""
+    answer = network.contract("cscc").evaluate_locally("GetChannelConfig", network.name)
+    config = ChannelConfig.from_config(network.name, protoutil.unmarshal(configtx_pb2.Config, answer))
+    hosts = [
+        each for each in config.organizations if f"{config.organization_path(each)}/Endorsement" in config.policies
+    ]
+    return {msp_id: config.msps[msp_id] for msp_id in [each for each in hosts if each in consortium] or hosts}
+
+
+def _ask_each(proposal: Proposal, members: Collection[str]) -> dict[str, protoutil.UnpackedTransaction]:
+    """Return the members' responses by MSP ID. They are asked separately, so that a failed peer costs only its own."""
+    answers: dict[str, protoutil.UnpackedTransaction] = {}
+
+    def ask(msp_id: str) -> None:
+        try:
+            prepared = proposal.endorse(timeout=_TIMEOUT_S, organizations=[msp_id]).get_bytes()
+        except GatewayError:
+            return
+        envelope = protoutil.unpack_envelope(gateway_pb2.PreparedTransaction.FromString(prepared).envelope)
+        answers[msp_id] = protoutil.unpack_transaction(envelope.payload.data)
+
+    pool = ThreadPoolExecutor(len(members) or 1, "receipt")
+    calls = [pool.submit(ask, msp_id) for msp_id in members]
+    try:
+        for call in as_completed(calls):
+            call.result()
+            if 2 * len(answers) > len(members):
+                break
+        wait(calls, _GRACE_S)
+        return dict(answers)
+    finally:
+        pool.shutdown(wait=all(call.done() for call in calls))
+
+
+def _pem(certificates: Sequence[x509.Certificate]) -> str:
+    return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in certificates)
+
+
+def _parse(pem: str) -> list[x509.Certificate]:
+    return x509.load_pem_x509_certificates(pem.encode()) if pem else []

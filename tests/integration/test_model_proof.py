@@ -1,0 +1,365 @@
+"""A saved model carries a proof, which `fabric-fl models verify` checks without a network."""
+
+import hashlib
+import json
+import pickle
+import random
+import re
+import zipfile
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+from click.testing import CliRunner
+from fabric_protos.gateway import gateway_pb2
+from safetensors import safe_open
+from safetensors.numpy import load_file, save_file
+
+import fabric_fl as fl
+from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
+from fabric_fl.cli import main
+from fabric_fl.exports.proof import Proof
+from fabric_fl.exports.verification import verify_model
+from fabric_fl.learning import SavedModel, describe_mlp
+from fabric_fl.ledger import receipts
+from fabric_fl.ledger.receipts import ReceiptError
+from hlf import protoutil
+from hlf.gateway import EndorseError, connect
+from hlf.gateway.proposal import Proposal
+from hlf.profile import ConnectionProfile
+
+PAGE = (Path(__file__).parents[2] / "docs" / "model-files.md").read_text()
+NAMES = ["North", "South", "East"]
+MODEL = {"query": np.zeros((2, 3), "f4"), "value": np.ones((2, 3), "f4"), "the bias": np.zeros((), "f4")}
+DATA = {name: np.full(40, place + 1.0) for place, name in enumerate(NAMES)}
+PROOF = "fabric-fl.proof"
+LOADERS = {".safetensors": load_file, ".npz": lambda path: dict(np.load(path))}
+
+
+def fit(model, job):
+    return {name: array + np.float32(job.data.mean() * job.config["rate"]) for name, array in model.items()}
+
+
+@pytest.fixture(scope="module")
+def network():
+    with fl.local_network(NAMES) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def results(network):
+    for task, rate in (("unpublished", 2), ("study", 1)):
+        network["North"].create_task(task, fl.weights_of(MODEL), rounds=2, config={"rate": rate})
+    return {task: network.train(task, DATA, model=MODEL, fit=fit) for task in ("unpublished", "study")}
+
+
+@pytest.fixture
+def saved(results, tmp_path):
+    return results["study"].save(tmp_path / "study.safetensors")
+
+
+def run(*words):
+    return CliRunner().invoke(main, list(map(str, words)))
+
+
+def label_of(path):
+    with safe_open(path, "np") as file:
+        return file.metadata()
+
+
+def rewritten(path, arrays=None, **label):
+    """Save the file again with the library safetensors, with other arrays or another proof."""
+    save_file(load_file(path) if arrays is None else arrays, path, label_of(path) | label)
+    return path
+
+
+def with_receipt(path, **changes):
+    proof = Proof.from_text(label_of(path)[PROOF])
+    return rewritten(path, **{PROOF: replace(proof, receipt=replace(proof.receipt, **changes)).to_text()})
+
+
+def receipt_of(path):
+    return Proof.from_text(label_of(path)[PROOF]).receipt
+
+
+def failure(path, *options):
+    done = run("models", "verify", path, *options)
+    assert (done.exit_code, done.stdout[:14]) == (1, "DOES NOT HOLD:"), done.output
+    return done.stdout
+
+
+def roots_of(network, folder, names=NAMES):
+    folder.mkdir()
+    for name in names:
+        (root,) = (network[name].profile / "msp" / "cacerts").iterdir()
+        (folder / f"{name}.pem").write_bytes(root.read_bytes())
+    return folder
+
+
+def test_the_pages_program_saves_after_its_network_has_ended_and_prints_what_the_page_says(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    program, command, shown = re.findall(r"^```\w+\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
+
+    exec(program, {})
+
+    assert re.fullmatch(re.escape(shown).replace("…", ".+"), run(*command.split()[1:]).stdout)
+    assert load_file("study.safetensors")["w"].tolist() == [4, 4, 4]  # two rounds of the mean of 1, 2 and 3
+
+
+@pytest.mark.parametrize("suffix", LOADERS)
+def test_an_export_loads_verifies_and_has_the_printed_checksum(network, results, tmp_path, suffix):
+    file = tmp_path / f"model{suffix}"
+
+    done = run("models", "export", "study", "--out", file, "--profile", network["East"].profile)
+
+    assert done.stdout == f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file}\n"
+    loaded = LOADERS[suffix](file)
+    assert {name: array.max() for name, array in loaded.items()} == {
+        "query": 4,
+        "value": 5,
+        "the_bias": 4,
+    }
+    verdict = json.loads(run("models", "verify", file, "--task", "study", "--json").stdout)
+    record = network["East"].ledger.model("study", 2)
+    assert (verdict["holds"], verdict["model"], verdict["digest"]) == (True, 2, record.digest)
+    assert (verdict["attested_by"], verdict["not_covered"]) == (list(record.attested_by), [])
+    assert list(tmp_path.iterdir()) == [file]
+
+
+def test_the_proof_is_small_writes_nothing_and_holds_nothing_of_other_tasks(network, saved):
+    profile = ConnectionProfile.load(network["North"].profile)
+    with connect(profile) as gateway:
+        height = gateway.network("fl").height()
+        receipt = network["North"].ledger.receipt("study", 2)
+        assert gateway.network("fl").height() == height
+
+    assert saved.stat().st_size < 12_000
+    assert b"unpublished" not in saved.read_bytes() + receipt.proposal + receipt.response
+
+
+def test_a_pickled_result_saves_with_the_users_own_names(results, tmp_path):
+    file = pickle.loads(pickle.dumps(results["study"])).save(tmp_path / "copy.npz")
+
+    assert verify_model(file).covered == tuple(MODEL)
+
+
+def test_any_model_can_be_saved_and_the_initial_one_is_attested_by_no_validator(network, results, tmp_path):
+    file = network["South"].save(network["South"].model("study", 0), tmp_path / "first.npz")
+
+    assert "Attested by: no validator; it is the initial model" in run("models", "verify", file).stdout
+
+
+def test_one_changed_bit_fails(saved):
+    arrays = load_file(saved)
+    arrays["value"][1, 2] = np.nextafter(arrays["value"][1, 2], np.float32(9))
+
+    assert "other values" in failure(rewritten(saved, arrays))
+
+
+@pytest.mark.parametrize(
+    ("change", "complaint"),
+    [
+        (lambda a: a | {"query": a["value"], "value": a["query"]}, "other values"),
+        (lambda a: a | {"query": a["query"].reshape(3, 2)}, "another type or shape"),
+        (lambda a: a | {"query": a["query"].view("i4")}, "another type or shape"),
+        (lambda a: a | {"query": a["query"].astype("f8") + 1e-12}, "another type or shape"),
+        (lambda a: {name: a[name] for name in ("query", "the bias")}, "lacks the committed array value"),
+        (lambda a: a | {"the_bias": a["the bias"]}, "could be taken for a committed one"),
+        (lambda a: a | {"000:query": a["query"]}, "could be taken for a committed one"),
+    ],
+)
+def test_swapped_reshaped_missing_or_ambiguous_arrays_fail(saved, change, complaint):
+    assert complaint in failure(rewritten(saved, change(load_file(saved))))
+
+
+def test_a_model_of_another_task_fails(results, saved, tmp_path):
+    other = results["unpublished"].save(tmp_path / "other.safetensors")
+
+    assert "a model of the task unpublished, not study" in failure(other, "--task", "study")
+    assert "other values" in failure(rewritten(saved, load_file(other)))
+    assert "its label names another" in failure(rewritten(other, **{"fabric-fl.task": "study"}))
+
+
+def test_added_arrays_are_named_and_cannot_control_the_terminal(saved):
+    done = run("models", "verify", rewritten(saved, load_file(saved) | {"head\x1b[2J\n": np.ones(2, "i8")}))
+
+    assert done.exit_code == 0
+    assert "in 3 of its 4 arrays." in done.stdout
+    assert "does not cover: head\\x1b[2J\\n\n" in done.stdout
+
+
+def test_a_changed_record_or_a_repeated_signer_is_no_majority(saved):
+    receipt = receipt_of(saved)
+
+    assert "1 of 3 members" in failure(with_receipt(saved, endorsements=receipt.endorsements[:1] * 3))
+    renamed = receipt.response.replace(b'"study"', b'"other"')
+    assert "0 of 3 members" in failure(with_receipt(saved, response=renamed, endorsements=receipt.endorsements))
+
+
+def test_signatures_of_clients_do_not_count(network, saved):
+    signers = [ConnectionProfile.load(me.profile).identity for me in network.values()]
+    signed = [protoutil.endorse(receipt_of(saved).response, signer) for signer in signers]
+
+    forged = with_receipt(saved, endorsements=tuple((each.endorser, each.signature) for each in signed))
+
+    assert "0 of 3 members" in failure(forged)
+
+
+def test_the_answer_to_another_query_is_no_receipt(network, saved):
+    genuine = receipt_of(saved).proposal
+    with connect(ConnectionProfile.load(network["North"].profile)) as gateway:
+        query = gateway.network("fl").contract("fl").new_proposal("models:Latest", "study")
+        answers = list(receipts._ask_each(query, receipt_of(saved).roots).values())
+    signed = tuple((each.endorser, each.signature) for answer in answers for each in answer.endorsements)
+
+    for proposal in (genuine, gateway_pb2.ProposedTransaction.FromString(query.get_bytes()).proposal.proposal_bytes):
+        forged = with_receipt(saved, proposal=proposal, response=answers[0].response_payload_bytes, endorsements=signed)
+        assert "something other than a model's record" in failure(forged)
+
+
+def test_given_roots_are_confirmed_and_an_unknown_member_fails(network, saved, tmp_path):
+    done = run("models", "verify", saved, "--roots", roots_of(network, tmp_path / "all"))
+
+    assert (done.exit_code, "unconfirmed" in done.stdout) == (0, False)
+    assert "Org3MSP is not among those" in failure(saved, "--roots", roots_of(network, tmp_path / "two", NAMES[:2]))
+
+
+def test_a_member_that_leaves_out_the_others_is_no_majority_of_the_given_roots(network, saved, tmp_path):
+    receipt = receipt_of(saved)
+    first = next(iter(receipt.check().signers))
+
+    alone = with_receipt(saved, roots={first: receipt.roots[first]})
+
+    assert "only 1 of the 3 root certificates" in failure(alone, "--roots", roots_of(network, tmp_path / "all"))
+
+
+def without_peers(monkeypatch, *silent):
+    endorse = Proposal.endorse
+
+    def endorse_unless_silent(self, *, timeout=None, organizations=()):
+        if set(organizations) & set(silent):
+            raise EndorseError("the peer does not answer")
+        return endorse(self, timeout=timeout, organizations=organizations)
+
+    monkeypatch.setattr(Proposal, "endorse", endorse_unless_silent)
+    monkeypatch.setattr(receipts, "_PATIENCE_S", 0)
+
+
+def test_a_majority_of_peers_is_enough(network, results, tmp_path, monkeypatch):
+    without_peers(monkeypatch, "Org2MSP")
+
+    file = network["North"].result("study").save(tmp_path / "model.npz")
+
+    assert list(verify_model(file).endorsed.signers) == ["Org1MSP", "Org3MSP"]
+
+
+def test_without_a_majority_the_model_is_written_with_a_warning(network, results, tmp_path, monkeypatch, caplog):
+    without_peers(monkeypatch, "Org2MSP", "Org3MSP")
+
+    file = network["North"].result("study").save(tmp_path / "model.safetensors")
+
+    assert "no proof, because the peers of only 1 of 3 members have signed its record. Export the" in caplog.text
+    assert label_of(file)["fabric-fl.digest"] == results["study"].digest
+    assert "carries no proof" in failure(file)
+
+
+def test_a_variance_that_is_saved_as_zero_verifies_but_no_other_value_does(saved):
+    model = ModelBlob(Tensors.in_order([("bn.running_var", np.float32([1, -1e-7, -0.0]))]))
+    proof, committed = Proof.from_text(Proof.of(model, receipt_of(saved)).to_text()), digest(encode(model))
+
+    assert proof.covered({"bn.running_var": lambda: np.float32([1, 0, 0])}, committed) == ["bn.running_var"]
+    hiding = replace(proof, negatives={"000:bn.running_var": [(0, 1.0), *proof.negatives["000:bn.running_var"]]})
+    for each, values in ((proof, [1, 5, 0]), (hiding, [0, 0, 0])):
+        with pytest.raises(ReceiptError, match="other values"):
+            each.covered({"bn.running_var": lambda values=values: np.float32(values)}, committed)
+
+
+def test_local_arrays_and_counters_are_saved_in_order_with_a_warning_and_are_not_covered(network, tmp_path, caplog):
+    model = [np.zeros(2, "f4"), np.array(7), np.zeros(2, "f4"), np.zeros(2, "f8")]
+    network["North"].create_task("local", fl.weights_of(model, local="2"), rounds=1)
+    step = lambda own, job: [own[0] + 1, own[1], own[2] + np.float32(job.data[0]), own[3] + 2]  # noqa: E731
+
+    file = network.train("local", DATA, model=model, fit=step).save(tmp_path / "model.npz")
+
+    with np.load(file) as arrays:
+        assert [array.tolist() for array in arrays.values()] == [[1, 1], 7, [1, 1], [2, 2]]
+    assert verify_model(file).uncovered == ("1", "2")
+    assert "includes your organisation's local arrays" in caplog.text
+
+
+def test_a_proof_that_is_too_long_for_an_archive_goes_beside_it(network, tmp_path, caplog):
+    model = {f"{'layer' * 30}{place}": np.zeros(1, "f4") for place in range(500)}
+    me = network["North"]
+    me.create_task("long", fl.weights_of(model), rounds=1)
+
+    file = me.save(me.latest("long"), tmp_path / "long.npz")
+
+    assert "Pass on both files" in caplog.text
+    assert len(verify_model(file).covered) == 500
+    (tmp_path / "long.npz.proof.json").unlink()
+    assert "carries no proof" in failure(file)
+
+
+def test_a_described_model_verifies_as_flmodel_without_its_tasks_record(network, tmp_path):
+    me = network["North"]
+    me.create_task("described", describe_mlp([3, 1]), rounds=1)
+
+    file = me.result("described").save(tmp_path / "model.flmodel")
+
+    assert SavedModel.load(file).task.id == "described"
+    assert "Files that the proof does not cover: task.json" in run("models", "verify", file).stdout
+
+
+@pytest.mark.parametrize("name", ["model.pt", "model.keras", "folder"])
+def test_a_wrong_extension_gets_the_tasks_formats_and_writes_nothing(network, results, tmp_path, name):
+    done = run("models", "export", "study", "--out", tmp_path / name, "--profile", network["East"].profile)
+    with pytest.raises(fl.FabricFLError, match="cannot be saved as") as refused:
+        results["study"].save(tmp_path / name)
+
+    assert "ends in .safetensors or .npz" in done.stderr
+    assert refused.value.remedy == "Choose a name that ends in .safetensors or .npz."
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_format_that_cannot_be_checked_is_no_failed_check(tmp_path):
+    (tmp_path / "model.pt").write_bytes(b"")
+
+    done = run("models", "verify", tmp_path / "model.pt")
+
+    assert (done.exit_code, "FL-MODEL-UNCHECKABLE" in done.stderr) == (4, True)
+
+
+class Touches:
+    """An object that creates a file when it is unpickled."""
+
+    def __init__(self, path):
+        self.path = path
+
+    def __reduce__(self):
+        return Path.touch, (self.path,)
+
+
+def test_a_pickle_in_an_archive_is_not_loaded(results, tmp_path):
+    file = results["study"].save(tmp_path / "model.npz")
+    with zipfile.ZipFile(file) as archive:
+        comment = archive.comment
+    np.savez(file, **MODEL | {"query": np.array([Touches(tmp_path / "ran")])})
+    with zipfile.ZipFile(file, "a") as archive:
+        archive.comment = comment
+
+    assert "damaged" in failure(file)
+    assert not (tmp_path / "ran").exists()
+
+
+@pytest.mark.filterwarnings("ignore")  # cryptography and numpy warn of some damaged input before they reject it.
+@pytest.mark.parametrize("suffix", LOADERS)
+def test_a_damaged_file_gets_a_verdict_and_never_holds_with_other_values(results, tmp_path, suffix):
+    file = results["study"].save(tmp_path / f"model{suffix}")
+    whole, draw = file.read_bytes(), random.Random(0)
+
+    for trial in range(300):
+        at = draw.randrange(len(whole)) if trial % 2 else draw.randrange(-400, 700)
+        file.write_bytes(whole[:at] if trial % 10 == 0 else whole[:at] + draw.randbytes(1) + whole[at:][1:])
+        if not verify_model(file).failure:
+            assert sorted(array.sum() for array in LOADERS[suffix](file).values()) == [4, 24, 30]

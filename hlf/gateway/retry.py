@@ -52,7 +52,10 @@ _PERMANENT_CODES = frozenset(
 # The gateway reports both a chaincode's errors and a peer's own errors in this form.
 _RESPONSE = re.compile(r"chaincode response (\d+), (.*)", re.DOTALL)
 # An orderer's answer until it has joined the channel. The gateway gives up, but picks an orderer at random each time.
-_ORDERER_JOINING = "info=channel does not exist"
+_ORDERER_JOINING = (
+    "info=channel does not exist",  # Fabric 3
+    "info=channel creation request not allowed",  # Fabric 2.5, which takes the transaction for a new channel's first
+)
 _NO_PEERS = "no peers available to evaluate"
 _DENIED = ("access denied", "creator org unknown")
 _PEER_ERROR_PREFIXES = ("error in simulation", "make sure the chaincode", "endorsing with plugin failed")
@@ -271,7 +274,7 @@ def _is_unavailable(error: GatewayError) -> bool:
     """Return whether the call failed because a server was unreachable, overloaded or not ready."""
     if error.grpc_code in _UNAVAILABLE_CODES or any(text in error.message for text in _TRANSIENT_MESSAGES):
         return True
-    if isinstance(error, SubmitError) and _ORDERER_JOINING in error.message:
+    if isinstance(error, SubmitError) and any(text in error.message for text in _ORDERER_JOINING):
         return True
     if error.grpc_code is grpc.StatusCode.CANCELLED:
         return _CLOSED_HERE not in error.message

@@ -235,7 +235,16 @@ def test_a_configuration_error_has_its_own_code_and_is_not_retried(text, code):
     assert not is_doubtful(error)
 
 
-@pytest.mark.parametrize("answer", ["status=SERVICE_UNAVAILABLE", "status=BAD_REQUEST, info=channel does not exist"])
+@pytest.mark.parametrize(
+    "answer",
+    [
+        "status=SERVICE_UNAVAILABLE",
+        "status=BAD_REQUEST, info=channel does not exist",
+        "status=BAD_REQUEST, info=channel creation request not allowed because the orderer system channel is not "
+        "defined",
+    ],
+    ids=["busy", "joining on Fabric 3", "joining on Fabric 2.5"],
+)
 def test_a_busy_or_joining_orderer_gets_the_same_transaction_again(transaction, server, answer):
     server.script["Submit"].append(Failure(grpc.StatusCode.ABORTED, answer))
     assert submit_until_committed(transaction, patient()).successful

@@ -1,7 +1,7 @@
 """Blob stores in cloud object storage: S3, Google Cloud Storage and Azure Blob Storage.
 
 Uploads are atomic there, so a blob is written directly under its digest, in one request or a multipart upload. Nothing
-is moved, copied or listed, so permission to get, put and delete objects is enough.
+is moved, copied or listed, so permission to get, put and delete objects, and to abort an upload, is enough.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import io
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -54,6 +54,7 @@ _NO_CREDENTIALS_ERRORS = {
 }
 """The errors of drivers that find no credentials, or cannot renew them."""
 _NO_BUCKET = {"NoSuchBucket", "ContainerNotFound"}
+_NO_UPLOAD = "NoSuchUpload"
 
 _THROTTLED = "FL-STORE-THROTTLED"
 """The store is rejecting requests because it receives too many."""
@@ -120,11 +121,24 @@ class ErrorResponse:
         """Whether the requested range starts beyond the end of the object."""
         return self.status == 416 or self.code == "InvalidRange"
 
+    @property
+    def is_upload_lost(self) -> bool:
+        """Whether S3 no longer has a multipart upload, or one of its parts, as after a lifecycle rule deleted it."""
+        return self.code in (_NO_UPLOAD, "InvalidPart")
+
     def __str__(self) -> str:
         if self.code and not self.code.isdecimal():
             return self.code
         known = self.status in http.HTTPStatus._value2member_map_
         return f"status {self.status}" + (f", {http.HTTPStatus(self.status).phrase}" if known else "")
+
+
+@dataclass
+class _MultipartUpload:
+    """An unfinished upload to S3: its ID, and the number and ETag of each part that the store has confirmed."""
+
+    id: str
+    parts: list[dict[str, Any]] = field(default_factory=list)
 
 
 class Bucket(Remote):
@@ -134,6 +148,7 @@ class Bucket(Remote):
 
     def __init__(self, url: str, cache: Path | None, scratch: Path | None, options: dict[str, Any]) -> None:
         super().__init__(url, cache, scratch, options)
+        self._interrupted: dict[str, _MultipartUpload] = {}  # by digest; a running upload is not in here
         driver = driver_of(url)
         if driver is not None:
             self.ca_variable, self.retry_s = driver.ca_variable, driver.retry_s
@@ -201,29 +216,64 @@ class Bucket(Remote):
         return super()._send(digest, source, size)
 
     def _send_in_parts(self, digest: str, source: Path | bytes, size: int) -> Iterator[int]:
-        """Upload a blob as a multipart upload of S3, and yield the size of each part except the last."""
+        """Upload a blob as a multipart upload of S3, and yield the size of each part except the last.
 
-        def call(method: str, count: int = 0, **arguments: Any) -> Any:
-            def request(filesystem: Any, path: str) -> Any:
-                bucket, key, _ = filesystem.split_path(path)
-                return filesystem.call_s3(method, Bucket=bucket, Key=key, **arguments)
-
-            return self._write(request, digest, count)
-
-        length, parts = max(_UPLOAD_PART, -(-size // _MAX_PARTS)), []
-        upload = call("create_multipart_upload")["UploadId"]
+        After a StoreWaitError, the next call for this blob sends only the parts that the store has not confirmed.
+        """
+        upload = self._interrupted.pop(digest, None)
+        upload = upload or _MultipartUpload(self._call_s3("create_multipart_upload", digest)["UploadId"])
+        length = max(_UPLOAD_PART, -(-size // _MAX_PARTS))
+        self.uploading.start(digest, size, min(size, len(upload.parts) * length))
         try:
             with io.BytesIO(source) if isinstance(source, bytes) else source.open("rb") as file:
-                for number, position in enumerate(range(0, size, length), 1):
-                    answer = call("upload_part", length, UploadId=upload, PartNumber=number, Body=file.read(length))
-                    parts.append({"PartNumber": number, "ETag": answer["ETag"]})
+                for position in range(len(upload.parts) * length, size, length):
+                    file.seek(position)
+                    part = {"PartNumber": len(upload.parts) + 1}
+                    answer = self._call_s3(
+                        "upload_part", digest, length, UploadId=upload.id, Body=file.read(length), **part
+                    )
+                    upload.parts.append({**part, "ETag": answer["ETag"]})
                     if position + length < size:
                         yield length
-            call("complete_multipart_upload", size, UploadId=upload, MultipartUpload={"Parts": parts})
-        except BaseException:
-            with suppress(BlobStoreError):  # Minimal access policies do not allow aborting an upload.
-                call("abort_multipart_upload", UploadId=upload)
+            self._complete(upload, digest, size)
+        except BaseException as error:
+            if isinstance(error, StoreWaitError) and not ErrorResponse.of(error).is_upload_lost:
+                self._interrupted[digest] = upload
+            else:
+                self._abort(upload, digest)
             raise
+
+    def _complete(self, upload: _MultipartUpload, digest: str, size: int) -> None:
+        """Have S3 join the parts of an upload into the blob."""
+        parts = {"Parts": upload.parts}
+        try:
+            self._call_s3("complete_multipart_upload", digest, size, UploadId=upload.id, MultipartUpload=parts)
+        except StoreWaitError as error:
+            # An earlier request may have completed the upload, although its answer did not arrive.
+            with suppress(BlobUnreachableError):
+                if ErrorResponse.of(error).code == _NO_UPLOAD and self.has(digest):
+                    return
+            raise
+
+    def _abort(self, upload: _MultipartUpload, digest: str) -> None:
+        """Have S3 delete the parts of an upload. If that fails, they are left to the bucket's lifecycle rule."""
+        with suppress(BlobStoreError):
+            self._call_s3("abort_multipart_upload", digest, UploadId=upload.id)
+
+    def _call_s3(self, method: str, digest: str, size: int = 0, **arguments: Any) -> Any:
+        """Call a method of S3's API on a blob, with time for `size` bytes, and return the answer."""
+
+        def request(filesystem: Any, path: str) -> Any:
+            bucket, key, _ = filesystem.split_path(path)
+            return filesystem.call_s3(method, Bucket=bucket, Key=key, **arguments)
+
+        return self._write(request, digest, size)
+
+    def _forget(self, digest: str) -> None:
+        """Abandon a blob's transfers, also an upload that an outage has interrupted, and delete its local copy."""
+        super()._forget(digest)
+        if (upload := self._interrupted.pop(digest, None)) is not None:
+            self._abort(upload, digest)
 
     def _put(self, filesystem: Any, source: Path, path: str) -> None:
         """Upload a local file directly to its final name, because uploads to object stores are atomic."""
@@ -265,11 +315,17 @@ class Bucket(Remote):
                 f"{self} does not let this organisation write ({response})",
                 remedy="Give it the right to put objects there: `fabric-fl docs participant` has the smallest policy.",
             )
+        if response.is_upload_lost:
+            return StoreWaitError(
+                f"{self} has discarded an unfinished upload ({response})",
+                remedy="A running job starts the upload again; otherwise run the command again. If this recurs, let "
+                "the bucket's lifecycle rule keep incomplete multipart uploads for longer.",
+            )
         if response.code in _NO_BUCKET or response.status == 404 or isinstance(error, FileNotFoundError):
             return BlobStoreError(
                 f"there is no bucket {self}", remedy="Create it, or correct its name in participant.json."
             )
-        if response.status >= 500 or response.status == 408:
+        if response.status >= 500 or response.status == 408 or response.code == "IncompleteBody":
             return StoreWaitError(f"{self} answers with {response}")
         return super()._write_error(error)
 

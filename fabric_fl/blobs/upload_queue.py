@@ -37,11 +37,12 @@ class Priority(IntEnum):
 
 @dataclass
 class _Entry:
-    """A queued blob: the function that begins its upload, and the upload once it has begun."""
+    """A queued blob: the function that begins or continues its upload, and the upload while it has not failed."""
 
     priority: Priority
     begin: Callable[[], Steps]
     steps: Steps | None = None
+    has_sent_part: bool = False
 
 
 class UploadQueue:
@@ -160,7 +161,7 @@ class UploadQueue:
     def _next(self, last: Priority) -> tuple[str, _Entry] | None:
         """Return the digest and entry whose turn it is, among those of priority `last` or before."""
         due = (item for item in reversed(self._entries.items()) if item[1].priority <= last)
-        return min(due, key=lambda item: (item[1].priority, item[1].steps is None), default=None)
+        return min(due, key=lambda item: (item[1].priority, not item[1].has_sent_part), default=None)
 
     def _upload_part(self, digest: str, entry: _Entry) -> None:
         """Upload one part of a blob, and remove the blob from the queue after its last part."""
@@ -174,6 +175,7 @@ class UploadQueue:
             raise
         with self._changed:
             self._failures, self._error = 0, None
+            entry.has_sent_part = True
             is_queued = self._entries.get(digest) is entry
             if is_complete and is_queued:
                 del self._entries[digest]

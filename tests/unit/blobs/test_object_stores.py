@@ -1,6 +1,7 @@
 """Blob stores in buckets, against a local S3 server: the requests they make, and how errors are classified."""
 
 import hashlib
+import itertools
 import json
 import re
 import subprocess
@@ -91,7 +92,7 @@ def test_the_documented_policy_is_enough(server, tmp_path, monkeypatch):
     policies = re.findall(r"```json\n(\{\n  \"Version\".*?)```", PAGE.read_text(), re.DOTALL)
     assert len(policies) == 1
     writing = policies[0].replace("fl-org1/blobs", "bucket/org1")
-    reading = writing.replace('"s3:GetObject", "s3:PutObject", "s3:DeleteObject"', '"s3:GetObject"')
+    reading = re.sub(r'"Action": \[.*\]', '"Action": ["s3:GetObject"]', writing)
     stores = [
         BlobStore("s3://bucket/org1", cache=tmp_path, **options(server, **user_with(policy, name, server)))
         for name, policy in {"owner": writing, "reader": reading}.items()
@@ -269,6 +270,119 @@ def test_store_outage_is_distinguished_from_a_missing_blob(store, server):
     with pytest.raises(BlobUnavailableError) as away:
         reader.fetch(ABSENT, 7, [])
     assert (missing.value.away, away.value.away) == (False, True)
+
+
+LARGE = bytes(range(45))
+LARGE_DIGEST = hashlib.sha256(LARGE).hexdigest()
+OUTAGE = (503, "ServiceUnavailable")
+
+
+@pytest.fixture
+def five_parts(monkeypatch):
+    """Let `LARGE` go in five parts."""
+    monkeypatch.setattr(object_stores, "_UPLOAD_PART", 10)
+    monkeypatch.setattr("moto.s3.models.S3_UPLOAD_PART_MIN_SIZE", 10)
+
+
+def requests(server):
+    """Return what the server was asked since the last call: parts by their number, and without repetitions."""
+    names = {
+        r"POST .*\?uploads": "begin",
+        "POST": "complete",
+        "DELETE .*uploadId": "abort",
+        r"PUT .*Number=(\d)": r"\1",
+    }
+    asked, server.asked = server.asked, []
+    words = (
+        next((match.expand(name) for pattern, name in names.items() if (match := re.match(pattern, each))), "other")
+        for each in asked
+    )
+    return " ".join(word for word, _ in itertools.groupby(words))
+
+
+def put_until(store, server, request, answer=OUTAGE):
+    """Upload `LARGE` until the server gives this answer to a request that matches, and return the error."""
+    server.refuse = lambda *_: answer if re.search(request, server.asked[-1]) else None
+    with pytest.raises(BlobStoreError) as failure:
+        store.put(LARGE)
+    server.refuse = lambda *_: None
+    return failure.value
+
+
+@pytest.mark.usefixtures("five_parts")
+class TestUploadsInParts:
+    @pytest.mark.parametrize("answer", [OUTAGE, (400, "ExpiredToken"), (400, "IncompleteBody")])
+    def test_only_the_missing_parts_are_sent_after_each_outage(self, store, server, tmp_path, answer):
+        attempts = []
+        for request in ("partNumber=3", "partNumber=5", "POST .*uploadId"):
+            assert isinstance(put_until(store, server, request, answer), StoreWaitError)
+            attempts.append(requests(server))
+        (tmp_path / "update").write_bytes(LARGE)
+        store.adopt(tmp_path / "update", LARGE_DIGEST)
+
+        assert [*attempts, requests(server)] == ["begin 1 2 3", "3 4 5", "5 complete", "complete"]
+        assert BlobStore("s3://bucket/org1", **options(server)).read(LARGE_DIGEST, len(LARGE)) == LARGE
+
+    def test_progress_goes_on_from_the_confirmed_parts(self, store, server):
+        put_until(store, server, "partNumber=3")
+        seen = []
+        server.refuse = lambda *_: seen.extend((each.resumed_from, each.done) for each in store.uploads())
+
+        store.put(LARGE)
+
+        assert seen == [(20, 20), (20, 30), (20, 40), (20, 40)]
+
+    @pytest.mark.parametrize(
+        ("request_", "answer"),
+        [
+            ("partNumber=3", (404, "NoSuchUpload")),
+            ("POST .*uploadId", (404, "NoSuchUpload")),
+            ("POST .*uploadId", (400, "InvalidPart")),
+        ],
+    )
+    def test_an_upload_that_the_store_has_discarded_starts_again(self, store, server, request_, answer):
+        error = put_until(store, server, request_, answer)
+        requests(server)
+        store.put(LARGE)
+
+        assert isinstance(error, StoreWaitError)
+        assert error.message == f"s3://bucket/org1 has discarded an unfinished upload ({answer[1]})"
+        assert requests(server) == "begin 1 2 3 4 5 complete"
+        assert store.read(LARGE_DIGEST, len(LARGE)) == LARGE
+
+    def test_a_completed_upload_whose_answer_was_lost_is_not_repeated(self, store, server):
+        put_until(store, server, "POST .*uploadId")
+        BlobStore("s3://bucket/org1", **options(server)).put(LARGE)  # as if the request had arrived
+        requests(server)
+        server.refuse = lambda method, *_: (404, "NoSuchUpload") if method == "POST" else None
+
+        store.put(LARGE)
+
+        assert requests(server) == "complete other"
+
+    def test_the_parts_are_deleted_after_an_error_that_waiting_does_not_cure(self, store, server):
+        error = put_until(store, server, "partNumber=2", (400, "EntityTooLarge"))
+
+        assert not isinstance(error, StoreWaitError)
+        assert requests(server) == "begin 1 2 abort"
+
+    def test_deleting_a_blob_deletes_the_parts_of_its_interrupted_upload(self, store, server):
+        put_until(store, server, "partNumber=2")
+        store.delete(LARGE_DIGEST)
+        store.put(LARGE)
+
+        assert requests(server) == "begin 1 2 abort other begin 1 2 3 4 5 complete"
+
+    def test_a_queued_upload_continues_before_a_newer_one_begins(self, store, server, tmp_path):
+        server.refuse = lambda *_: None if re.search(r"\?uploads|partNumber=[12]", server.asked[-1]) else OUTAGE
+        for data in (LARGE, BLOB):
+            (tmp_path / "copy").write_bytes(data)
+            store.keep(tmp_path / "copy", hashlib.sha256(data).hexdigest(), len(data))
+        server.refuse = lambda *_: None
+
+        store.sync([])
+
+        assert requests(server) == "begin 1 2 3 4 5 complete other"
 
 
 @pytest.mark.parametrize(

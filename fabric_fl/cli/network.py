@@ -47,7 +47,7 @@ def network() -> None:
     """Start, inspect and stop a network."""
 
 
-class _Chaincode(click.ParamType[ExternalChaincode]):
+class _Chaincode(click.ParamType):  # type: ignore[type-arg]  # generic only from click 8.4 on
     """The click type of an option that names an external chaincode as NAME@ORG=ADDRESS."""
 
     name = "NAME@ORG=ADDRESS"
@@ -63,7 +63,7 @@ class _Chaincode(click.ParamType[ExternalChaincode]):
         return ExternalChaincode(name, organisation, address)
 
 
-class _Listen(click.ParamType[tuple[int, Address]]):
+class _Listen(click.ParamType):  # type: ignore[type-arg]
     """The click type of an option that maps a published port to a listening address."""
 
     name = "PORT=[HOST:]PORT"

@@ -7,23 +7,40 @@ import sys
 
 import click
 
-from fabric_fl.extras import EXTRAS, install_command, pip_arguments
-from hlf.osutil.pip_hint import package_argv
+from fabric_fl.extras import EXTRAS, obstacle, pip_calls
+from hlf.osutil.pip_hint import shell_command
 
 
 @click.command()
-@click.argument("extras", nargs=-1, required=True, type=click.Choice(EXTRAS))
+@click.argument("extras", nargs=-1, required=True, type=click.Choice(list(EXTRAS)))
 def main(extras: tuple[str, ...]) -> None:
-    """Install the packages of each extra into this environment."""
-    # TensorFlow Federated comes last, because it needs older versions than pip would choose for the others.
-    for extra in sorted(extras, key=lambda extra: extra == "tff"):
-        click.echo(install_command(extra), err=True)
+    """Install the packages of each extra into this environment, and check that they can be imported."""
+    if reason := obstacle(extras):
+        raise click.ClickException(reason)
+    for command in pip_calls(extras):
+        click.echo(shell_command(command), err=True)
         try:
-            status = subprocess.call(package_argv(*pip_arguments(extra)))
+            status = subprocess.call(command)
         except FileNotFoundError:
-            raise click.ClickException("there is neither pip nor uv here. Run `python -m ensurepip` first.") from None
+            raise click.ClickException("There is neither pip nor uv here. Run `python -m ensurepip` first.") from None
         if status:
-            sys.exit(status)
+            raise click.ClickException(
+                "The installation failed, for the reason above. If versions conflict, use a new virtual environment."
+            )
+    _check_imports(extras)
+
+
+def _check_imports(extras: tuple[str, ...]) -> None:
+    """Import the SDK and the extras in a new process, which sees the new versions, and raise an error if that fails."""
+    modules = ["fabric_fl.participant", *(module for extra in extras for module in EXTRAS[extra])]
+    command = [sys.executable, "-c", f"import {', '.join(modules)}"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        cause = done.stderr.strip() or f"Python ended with status {done.returncode}."
+        raise click.ClickException(
+            f"The packages are installed, but cannot be imported:\n{cause}\n"
+            "Install fabric-fl and these extras into a new virtual environment."
+        )
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any, Self
 
-from fabric_fl.extras import install_command, pip_arguments
+from fabric_fl.extras import install_command, requirements
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.learning.task_config import Scalar
 
@@ -116,11 +116,11 @@ class Project:
         except PackageNotFoundError:
             remedy += ". It needs an environment without TensorFlow Federated."
             raise FlowerAppError("Flower is not installed", code="FL-FLOWER-VERSION", remedy=remedy) from None
-        from packaging.requirements import Requirement  # flwr depends on it.
+        from packaging.requirements import Requirement
 
         ours, theirs = (
             [Requirement(line).specifier for line in lines if re.match(r"flwr\s*($|[\[<>=!~;(])", line)]
-            for lines in (pip_arguments("flower"), self.requirements)
+            for lines in (requirements("flower"), self.requirements)
         )
         for supported in ours:
             if not supported.contains(installed, prereleases=True):

@@ -6,16 +6,26 @@ import importlib.machinery
 import shlex
 import subprocess
 import sys
+from collections.abc import Sequence
 
 
 def package_command(*packages: str) -> str:
     """Return the shell command with which a user installs `packages`: names, or pip options such as `-r FILE`."""
-    command = package_argv(*packages)
+    return shell_command(package_argv(*packages))
+
+
+def shell_command(command: Sequence[str]) -> str:
+    """Return an argument list as a line for this system's shell."""
     return subprocess.list2cmdline(command) if sys.platform == "win32" else shlex.join(command)
+
+
+def has_pip() -> bool:
+    """Return whether the current environment has pip. One that uv made does not."""
+    return importlib.machinery.PathFinder.find_spec("pip") is not None
 
 
 def package_argv(*packages: str) -> tuple[str, ...]:
     """Return the argument list of the pip or uv command that installs packages into the current environment."""
-    if importlib.machinery.PathFinder.find_spec("pip") is None:  # as in an environment that uv made
+    if not has_pip():
         return ("uv", "pip", "install", *packages, "--python", sys.executable)
     return (sys.executable, "-m", "pip", "install", *packages)

@@ -6,25 +6,19 @@ import subprocess
 import sys
 from pathlib import Path
 
-from fabric_fl import extras
-from hlf import ca
+from fabric_fl.extras import LISTS
 
 ROOT = Path(__file__).parents[2]
-EXTRAS = ("ca", "tff", "web")
 _FIRST_LINE = "# What fabric-fl[{}] is tested with, from uv.lock, for pip install --no-deps -r.\n"
 
 
 def listed(extra: str) -> str:
-    """Return an extra's list: all that runs with TensorFlow Federated, and what the others add to any versions."""
+    """Return an extra's list: all that runs with TensorFlow Federated, or what `ca` adds to any versions."""
     locked = _export("--extra", extra)
     if extra != "tff":
         present = set(_export())
         locked = [line for line in locked if line not in present]
     return _FIRST_LINE.format(extra) + "".join(locked)
-
-
-def shipped(extra: str) -> Path:
-    return ca.EXTRA if extra == "ca" else Path(extras.__file__).with_name(f"{extra}.txt")
 
 
 def _export(*arguments: str) -> list[str]:
@@ -36,5 +30,5 @@ def _export(*arguments: str) -> list[str]:
 
 
 if __name__ == "__main__":
-    for each in EXTRAS:
-        shipped(each).write_text(listed(each))
+    for each, path in LISTS.items():
+        path.write_text(listed(each))

@@ -12,9 +12,10 @@ from pathlib import Path
 import parts
 import pytest
 from library_counts import libraries_of
-from locked_extras import EXTRAS, listed, shipped
+from locked_extras import listed
 
 import fabric_fl
+from fabric_fl.extras import LISTS
 
 ROOT = Path(__file__).parents[2]
 # make tells its children that it is their parent, and they print more then; these tests may run under `make test`
@@ -38,9 +39,9 @@ def test_the_shipped_overrides_are_those_that_the_lock_file_was_made_with():
     assert len(declared) == len(tomllib.loads((ROOT / "uv.lock").read_text())["manifest"]["overrides"])
 
 
-@pytest.mark.parametrize("extra", EXTRAS)
+@pytest.mark.parametrize("extra", LISTS)
 def test_the_extras_are_installed_as_the_lock_file_has_them(extra):
-    assert shipped(extra).read_text() == listed(extra), "python tests/support/locked_extras.py writes them anew"
+    assert LISTS[extra].read_text() == listed(extra), "python tests/support/locked_extras.py writes them anew"
 
 
 @pytest.mark.parametrize("part", ["chaincode", "device", "hlf"])

@@ -8,7 +8,6 @@ import importlib
 import importlib.util
 import logging
 import os
-import platform
 import signal
 import sys
 import traceback
@@ -20,7 +19,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, NamedTuple
 
-from fabric_fl.extras import install_command
+from fabric_fl.extras import install_command, tff_platform_problem
 from fabric_fl.learning.errors import LearningUnavailableError
 from fabric_fl.learning.tff.lazy_import import postpone, stub_module
 
@@ -192,13 +191,8 @@ def require_platform() -> None:
     Raises:
         LearningUnavailableError: This is another platform.
     """
-    here = (sys.platform, platform.machine(), sys.version_info[:2])
-    if here != ("linux", "x86_64", (3, 11)):
-        version = ".".join(map(str, here[2]))
-        raise LearningUnavailableError(
-            f"TensorFlow Federated runs on Linux x86-64 with Python 3.11 only, and this is {here[0]} {here[1]} "
-            f"with Python {version}."
-        )
+    if problem := tff_platform_problem():
+        raise LearningUnavailableError(problem)
 
 
 def end_workers() -> None:

@@ -105,7 +105,7 @@ def test_deep_nesting_is_refused():
     [("sys.platform", "darwin"), ("platform.machine", lambda: "aarch64"), ("sys.version_info", (3, 12, 1))],
 )
 def test_an_unsupported_platform_is_one_sentence(monkeypatch, attribute, value):
-    monkeypatch.setattr(f"fabric_fl.learning.tff.runtime.{attribute}", value)
+    monkeypatch.setattr(attribute, value)
     with pytest.raises(Exception, match=r"Linux x86-64 with Python 3\.11 only") as refusal:
         TFFTrainer(([[0.0]], [0]))
     assert refusal.value.code == "FL-LEARN-PLATFORM"
@@ -119,7 +119,7 @@ def test_a_missing_installation_names_the_command(monkeypatch):
 
     for loaded in (tff_runtime.libraries, tff_runtime.tensorflow):
         loaded.cache_clear()
-    monkeypatch.setattr("fabric_fl.learning.tff.runtime.sys.version_info", (3, 11, 9))
+    monkeypatch.setattr("sys.version_info", (3, 11, 9))
     monkeypatch.setitem(sys.modules, "tensorflow", None)
     with pytest.raises(Exception, match="is not installed here") as refusal:
         tff_runtime.libraries()

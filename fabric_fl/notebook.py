@@ -17,6 +17,7 @@ from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import waits
 from fabric_fl.reporting.contributions import Contributions
 from fabric_fl.reporting.history import history_rows, metrics_of_row
+from fabric_fl.reporting.metric_rounding import Rounding
 from fabric_fl.reporting.model_quality import baseline_metrics, curve_metric, terms_of
 from fabric_fl.tasks.taskgroup import name_of
 
@@ -115,7 +116,7 @@ def history(ledger: FLLedger, task: str) -> pd.DataFrame:
 
     A metric's column, such as `loss`, has the median of what the validators measured on their held-out records.
     `loss_mean` is the mean weighted by each validator's number of records, if the task reveals those numbers.
-    `loss_min` and `loss_max` are the range.
+    `loss_min` and `loss_max` are the range. If a masked task has rounded them, `attrs["rounding"]` says how.
 
     Raises:
         NotebookPackageError: pandas is not installed.
@@ -126,15 +127,18 @@ def history(ledger: FLLedger, task: str) -> pd.DataFrame:
     except ImportError as error:
         raise NotebookPackageError("a history is a DataFrame, and pandas is not installed") from error
     rows = history_rows(ledger, task)
-    for row in rows:
-        measured = metrics_of_row(row)
+    by_row = [metrics_of_row(row) for row in rows]
+    for row, measured in zip(rows, by_row, strict=True):
         row["organisations"] = len(row["trainers"])
         for key in ("trainers", "digest", "mean", "validators"):
             row.pop(key, None)
         row |= {f"{name}_mean": value for name, value in measured.mean.items()}
         for name in measured.median:
             row[f"{name}_min"], row[f"{name}_max"] = measured.range(name)
-    return pd.DataFrame(rows, columns=None if rows else ["model", "round", "organisations"]).set_index("model")
+    frame = pd.DataFrame(rows, columns=None if rows else ["model", "round", "organisations"]).set_index("model")
+    if note := Rounding.of(ledger.tolerant().task(task), by_row).note(name for each in by_row for name in each.median):
+        frame.attrs["rounding"] = note
+    return frame
 
 
 def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
@@ -175,7 +179,9 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
     axes: Axes
     _, axes = pyplot.subplots(figsize=(7, 3.5), layout="constrained")
     values = [metrics.median[chosen] for metrics in points.values()]
-    axes.plot(list(points), values, color="#08685a", linewidth=2.5, marker="o", markersize=4, label="median")
+    sites = {site for metrics in points.values() for site in metrics.measured_by(chosen)}
+    label = "median" if len(sites) > 1 else min(sites)
+    axes.plot(list(points), values, color="#08685a", linewidth=2.5, marker="o", markersize=4, label=label)
     lowest, highest = zip(*(metrics.range(chosen) for metrics in points.values()), strict=True)
     if lowest != highest:
         axes.fill_between(list(points), lowest, highest, color="#08685a", alpha=0.15, label="range of the validators")
@@ -183,7 +189,9 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
     if guess is not None:
         axes.axhline(guess, color="#87949b", linestyle="--", label="simplest guess")
     axes.legend(frameon=False)
-    return _style_axes(axes, xlabel="model", ylabel=chosen, title=task.id)
+    rounding = Rounding.of(task, measured.values())
+    precision = f" (rounded, ±{rounding.step / 2:g})" if rounding.is_stepped(chosen, values[-1]) else ""
+    return _style_axes(axes, xlabel="model", ylabel=chosen + precision, title=task.id)
 
 
 def plot_contributions(found: Contributions, names: Mapping[str, str] | None = None, title: str = "") -> Axes:

@@ -23,6 +23,16 @@ COLUMN_SET, COLUMN_ORDER = f"{UNRELATED}columns", f"{UNRELATED}column-order"
 ERROR_METRICS = ("loss", "mae", "rmse")
 """Metrics that measure a model's error. All other metrics are proportions between 0 and 1."""
 
+PROPORTION_STEPS: tuple[int, ...] = (
+    *(factor * 10**power for power in range(5) for factor in (1, 2, 5)),
+    100_000,
+    200_000,
+)
+"""The steps, in millionths, to which a masked task may round a proportion."""
+
+ROUNDED_DIGITS = 3
+"""The significant digits that a masked task keeps of any other metric."""
+
 _LONGEST_NAME = 63
 
 

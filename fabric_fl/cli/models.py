@@ -20,7 +20,7 @@ from fabric_fl.cli.calculator import calculator
 from fabric_fl.cli.data import with_reading
 from fabric_fl.cli.models_check import check
 from fabric_fl.cli.support.allow_option import with_allow
-from fabric_fl.cli.support.bestmodel import choose_model_number
+from fabric_fl.cli.support.bestmodel import choose_model_number, with_metric
 from fabric_fl.cli.support.check_status import reserving_status_1
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, label, with_output
@@ -108,10 +108,20 @@ def fetch(task: str, number: int | None, target: Path, profile: Path, out: Outpu
 @click.option(
     "--out", "target", required=True, type=click.Path(path_type=Path), help="A file; with --as tff a new folder."
 )
+@with_metric
 @with_allow
 @with_profile
 @with_output
-def export(task: str, number: int | None, form: str | None, target: Path, profile: Path, out: Output) -> None:
+def export(
+    task: str,
+    number: int | None,
+    form: str | None,
+    target: Path,
+    metric: str | None,
+    direction: str | None,
+    profile: Path,
+    out: Output,
+) -> None:
     """Export a committed model of TASK, for use without fabric-fl or without a network.
 
     A .safetensors, .npz or .flmodel file carries a proof, which anyone can check with `models verify FILE`. The printed
@@ -127,9 +137,9 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
     with new_file(target) if is_file else nullcontext(target) as place, open_session(profile) as session:
         record = session.ledger.task(task)
         exported = export_of(record.model.kind, form or _format_of(target, task, kind_of(record.model.kind).exports))
-        if exported.state and number is None:  # Optimizer state is for resuming, so use the newest model.
+        if exported.state and (number, metric, direction) == (None, None, None):  # A state is for resuming.
             number = session.ledger.latest_model(task).j
-        wanted = choose_model_number(session.ledger, task, number)
+        wanted = choose_model_number(session.ledger, task, number, metric, direction)
         committed = CommittedModels(session.ledger, session.reader, record)
         weights = committed.weights(wanted)
         state = committed.files(wanted).state if exported.state else None
@@ -235,12 +245,21 @@ def _require_fitting(target: Path, form: str) -> None:
     help="The file to write: .xlsx, or else CSV.",
 )
 @click.option("--number", type=click.IntRange(0), help="Number of the model; default: the best.")
+@with_metric
 @with_reading
 @with_allow
 @with_profile
 @with_output
 def predict(
-    task: str, data: Path, target: Path, number: int | None, reading: ReadingOptions, profile: Path, out: Output
+    task: str,
+    data: Path,
+    target: Path,
+    number: int | None,
+    metric: str | None,
+    direction: str | None,
+    reading: ReadingOptions,
+    profile: Path,
+    out: Output,
 ) -> None:
     """Add the predictions of a committed model of TASK to a table.
 
@@ -259,7 +278,7 @@ def predict(
     with new_file(target) as file:
         with open_session(profile) as session:
             record = session.ledger.task(task)
-            wanted = choose_model_number(session.ledger, task, number)
+            wanted = choose_model_number(session.ledger, task, number, metric, direction)
             model = CommittedModels(session.ledger, session.reader, record).read(wanted)
             warn_revoked(session.ledger, task, wanted)
         own = SavedDataOptions.kept(ConnectionProfile.load(profile).participant.private, task)

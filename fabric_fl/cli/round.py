@@ -7,13 +7,13 @@ is sealed. Validators then aggregate them. When a quorum of `q` attests the same
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.aggregation.millionths import ERROR_METRICS, NUM_EXAMPLES, examples_in, is_capped, metric_values
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES, examples_in, is_capped, metric_values
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.names import echo, with_names
@@ -23,7 +23,7 @@ from fabric_fl.ledger.display_names import joined, organisations
 
 if TYPE_CHECKING:
     from fabric_fl.coordinator import RoundProgress
-    from fl_chaincode.records import Task
+    from fabric_fl.reporting.metric_rounding import Rounding
 
 _COLUMNS = ("ROUND", "MODEL", "STATUS", "SELECTED", "SUBMITTED", "REVEALED", "QUORUM", "DIGEST", "METRICS")
 
@@ -40,16 +40,18 @@ def round_() -> None:
 def list_(task: str, profile: Path, out: Output) -> None:
     """List the rounds of TASK."""
     from fabric_fl.coordinator import progress
+    from fabric_fl.reporting.metric_rounding import Rounding
 
     with open_session(profile, is_tolerant=True) as session:
-        rounds, record = progress(session.ledger, task), session.ledger.task(task)
-    out.table(_COLUMNS, map(_round_table_row, rounds), [with_decimals(round_.to_json()) for round_ in rounds])
+        rounds, rounding = progress(session.ledger, task), Rounding.read(session.ledger, session.ledger.task(task))
+    rows = (_round_table_row(round_, rounding) for round_ in rounds)
+    out.table(_COLUMNS, rows, [with_decimals(round_.to_json()) for round_ in rounds])
     if out.is_json:
         return
     for round_ in rounds:
         if round_.refused:
             echo(f"Round {round_.round}: " + round_.refused + ".")
-    if note := rounding_note(record, {name for round_ in rounds for name in round_.values}):
+    if note := rounding.note(name for round_ in rounds for name in round_.values):
         click.echo(note)
 
 
@@ -67,6 +69,7 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
 
     On a terminal each round has one line, which is updated; elsewhere each change adds a line.
     """
+    from fabric_fl.reporting.metric_rounding import Rounding
     from fabric_fl.reporting.progress import watch_and_release
 
     managers = []
@@ -75,18 +78,19 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
 
         managers.append(libraries().tff.program.TensorBoardReleaseManager(tensorboard))
     with open_session(profile) as session:
-        lines = LiveLines()
+        lines, record, names = LiveLines(), session.ledger.task(task), set[str]()
+        status_line = _short_status_line if lines.is_live else _full_status_line
         for progress in watch_and_release(session.ledger, task, managers):
             if out.is_json:
                 out.line("", with_decimals(progress.to_json()))
             else:
-                lines.show(
-                    progress.round,
-                    with_names(_short_status_line(progress) if lines.is_live else _full_status_line(progress)),
-                )
+                lines.show(progress.round, with_names(status_line(progress, Rounding.of(record))))
+                names.update(progress.values)
+        if note := Rounding.read(session.ledger, record).note(names):
+            click.echo(note, err=True)
 
 
-def _round_table_row(progress: RoundProgress) -> tuple[object, ...]:
+def _round_table_row(progress: RoundProgress, rounding: Rounding) -> tuple[object, ...]:
     """Return the cells of one round for the table that `fabric-fl round list` prints."""
     quorum = f"{progress.agreeing}/{progress.q}"
     return (
@@ -98,17 +102,19 @@ def _round_table_row(progress: RoundProgress) -> tuple[object, ...]:
             len(progress.submitted),
             len(progress.revealed),
         ),
-        *(quorum, progress.model[:12], _format_round_metrics(progress)),
+        *(quorum, progress.model[:12], _format_round_metrics(progress, rounding)),
     )
 
 
-def _short_status_line(progress: RoundProgress) -> str:
+def _short_status_line(progress: RoundProgress, rounding: Rounding) -> str:
     """Return a round's status in one short line, for a terminal."""
     from fl_chaincode.records import ABORTED, COMMITTED, OPEN, SEALED, WAITING
 
     if progress.status == COMMITTED:
         measured = (
-            f"{name} {metric_text(name, value) if is_capped(value) else f'{value:.3g}'}"
+            f"{name} {metric_text(name, value, rounding)}"
+            if is_capped(value) or rounding.is_stepped(name, value)
+            else f"{name} {value:.3g}"
             for name, value in metric_values(progress.metrics).items()
         )
         return ", ".join((f"round {progress.round}: model {progress.j} committed", *measured))
@@ -125,11 +131,11 @@ def _short_status_line(progress: RoundProgress) -> str:
     return f"round {progress.round}: {state}, {progress.agreeing} of {progress.q} equal results so far"
 
 
-def _full_status_line(progress: RoundProgress) -> str:
+def _full_status_line(progress: RoundProgress, rounding: Rounding) -> str:
     parts = [
         f"round {progress.round} for model {progress.j}: {progress.status}",
         *_details(progress),
-        _format_round_metrics(progress),
+        _format_round_metrics(progress, rounding),
         progress.refused,
     ]
     return joined("; ", filter(None, parts))
@@ -155,28 +161,17 @@ def _details(progress: RoundProgress) -> Iterator[str]:
         yield f"{progress.agreeing} validators agree, quorum {progress.q}"
 
 
-def _format_round_metrics(progress: RoundProgress) -> str:
-    listed = " ".join(f"{name} {metric_text(name, value)}" for name, value in metric_values(progress.metrics).items())
+def _format_round_metrics(progress: RoundProgress, rounding: Rounding) -> str:
+    values = metric_values(progress.metrics)
+    listed = " ".join(f"{name} {metric_text(name, value, rounding)}" for name, value in values.items())
     examples = examples_in(progress.metrics)
     return listed if examples is None else f"{listed} on {examples} examples"
 
 
-def rounding_note(task: Task, names: Iterable[str]) -> str:
-    """Return a note on how a task with secure aggregation rounds the named metrics, or "" if they are exact."""
-    exact = (*ERROR_METRICS, NUM_EXAMPLES, None if task.stop is None else task.stop.metric)
-    shares = sorted(name for name in names if name not in exact)
-    if task.masking is None or task.masking.v is None or not shares:  # Only versioned masking (`v`) rounds metrics.
-        return ""
-    return (
-        f"Rounded, so that a masked task reveals little about single people: {', '.join(shares)}, to 0.1 of 40 "
-        "held-out examples, to 0.02 of 1,000, and to 0.2 if a trainer does not report their number."
-    )
-
-
-def metric_text(name: str, value: float) -> str:
+def metric_text(name: str, value: float, rounding: Rounding | None = None) -> str:
     """Format a metric's float value for display. A value at the ledger's cap is shown as a lower bound."""
-    from fabric_fl.reporting import history
+    from fabric_fl.reporting.metric_rounding import EXACT
 
     if name == NUM_EXAMPLES:
         return f"{value:.0f}"
-    return f"≥{value:.0f} (capped)" if value > 0 and is_capped(value) else history.metric_text(value)
+    return f"≥{value:.0f} (capped)" if value > 0 and is_capped(value) else (rounding or EXACT).text(name, value)

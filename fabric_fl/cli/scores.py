@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from fabric_fl.ledger.refusals import Refusal
     from fabric_fl.ledger.status import ScoreBoard
     from fabric_fl.reporting.contributions import Contributions
+    from fabric_fl.reporting.metric_rounding import Rounding
     from fabric_fl.reporting.round_scores import RoundScore
     from fabric_fl.reporting.score_findings import ScoreFindings
     from fl_chaincode.records import Settlement, Task
@@ -73,6 +74,7 @@ def scores(
         raise click.UsageError("--explain and --shapley answer different questions: give one of them.")
     require_files(holdout)
     from fabric_fl.ledger.refusals import all_refusals
+    from fabric_fl.reporting.metric_rounding import Rounding
     from fabric_fl.reporting.score_findings import read_score_findings
 
     with open_session(profile, is_tolerant=shapley is None) as session:
@@ -85,6 +87,7 @@ def scores(
         record, board = session.ledger.task(task), session.ledger.scores(task)
         settlements = [scored.settlement for scored in board.rounds if scored.settlement]
         measured = _scorer_metrics(session.ledger, task, settlements[-1]) if settlements else {}
+        rounding = Rounding.read(session.ledger, record)
         were_refused = any(participant.refused for participant in board.participants.values())
         refused = tuple(all_refusals(session.ledger, task)) if were_refused else ()
         findings = read_score_findings(session.ledger, record, settlements)
@@ -105,7 +108,7 @@ def scores(
     if settlements:
         _show_rounds(record, settlements, round_scores)
     if measured:
-        _show_metrics(record, settlements[-1].j, measured)
+        _show_metrics(rounding, settlements[-1].j, measured)
 
 
 def _scores_of(round_scores: Sequence[Mapping[str, RoundScore]], msp_id: str) -> list[int]:
@@ -235,20 +238,20 @@ def _scorer_metrics(ledger: FLLedger, task: str, settlement: Settlement) -> dict
     }
 
 
-def _show_metrics(task: Task, j: int, measured: Mapping[str, Mapping[str, int]]) -> None:
+def _show_metrics(rounding: Rounding, j: int, measured: Mapping[str, Mapping[str, int]]) -> None:
     """Print a table with a row per validator: the metrics that it measured for the task's model number `j`."""
-    from fabric_fl.cli.round import metric_text, rounding_note
+    from fabric_fl.cli.round import metric_text
 
     values = {msp_id: decode_metrics(metrics) for msp_id, metrics in measured.items()}
     names = sorted({name for metrics in values.values() for name in metrics})
     rows = [
-        (called(msp_id), *(metric_text(name, metrics[name]) if name in metrics else "" for name in names))
+        (called(msp_id), *(metric_text(name, metrics[name], rounding) if name in metrics else "" for name in names))
         for msp_id, metrics in values.items()
     ]
     click.echo(f"\nModel {j} on each validator's held-out records:")
     for line in aligned([("VALIDATOR", *(_HEADINGS.get(name, name.upper()) for name in names)), *rows]):
         click.echo(line)
-    if note := rounding_note(task, names):
+    if note := rounding.note(names):
         click.echo(note)
 
 

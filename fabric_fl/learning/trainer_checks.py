@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -10,6 +11,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.aggregation.millionths import ERROR_METRICS
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.delta import align_to_weights
 from fabric_fl.learning.errors import DataError, LearningError, TrainerError
@@ -116,7 +118,9 @@ def evaluate_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob
             remedy=f"If the model gives logits, the task needs the loss {task.loss.removesuffix('_from_logits')}"
             "_from_logits. Otherwise correct the labels or the method. Nothing was sent.",
         )
-    return Metrics(metrics, method)
+    # NaN would be published as the highest value. That suits an error, but an undefined AUC is left out.
+    defined = {name: value for name, value in metrics.items() if name in ERROR_METRICS or not math.isnan(value)}
+    return Metrics(defined, method)
 
 
 def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob, *, compares: bool) -> None:

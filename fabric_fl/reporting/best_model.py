@@ -1,16 +1,21 @@
-"""Find a task's best model by held-out loss, and detect divergence."""
+"""Find a task's best model by held-out loss or another metric, and detect divergence."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from fabric_fl.aggregation.millionths import is_capped, loss_limit, metric_values
+from fabric_fl.aggregation.millionths import ERROR_METRICS, is_capped, loss_limit, metric_values
+from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.display_names import in_words
+from fabric_fl.ledger.display_names import in_words, listed
 from fabric_fl.ledger.status import ScoreBoard
+from fl_chaincode.records import Task
 
+_HIGHER_IS_BETTER = ("accuracy", "auc", "f1", "precision", "recall")
+"""Metrics for which higher values are better."""
 _DIVERGENCE_FACTOR = 3
 """A model has diverged if its loss is more than this many times the best earlier loss."""
 
@@ -51,16 +56,62 @@ def best_of(losses: Mapping[int, float]) -> BestModel | None:
     return BestModel(number, round(losses[number] * 1e6), sum(j > number for j in losses), losses[number])
 
 
-def number_to_use(ledger: FLLedger, task: str) -> int:
+def number_to_use(ledger: FLLedger, task: str, metric: str | None = None, direction: str | None = None) -> int:
     """Return the number of a task's recommended model: the one with the lowest held-out loss.
 
-    For an analysis, or if no validator has measured a loss, it is the newest model.
+    For an analysis, or if no validator has measured a loss, it is the newest model. With a `metric`, it is the one
+    that `best_by` chooses.
 
     Raises:
         LedgerRefused: There is no such task.
+        OptionError: As `best_by`.
     """
+    if metric is not None or direction is not None:
+        return best_by(ledger.task(task), ledger.scores(task), metric or "loss", direction)
     best = None if kind_of(ledger.task(task).model.kind).is_analysis else best_model(ledger.scores(task))
     return ledger.latest_model(task).j if best is None else best.number
+
+
+def best_by(task: Task, board: ScoreBoard, metric: str, direction: str | None = None) -> int:
+    """Return the number of the model with the best median of a metric. The loss breaks ties, which rounding causes.
+
+    Raises:
+        OptionError: No model has the metric, or it is not known whether "min" or "max" is its `direction`.
+    """
+    settled = [scored.settlement for scored in board.rounds if scored.settlement is not None]
+    medians = {each.j: metric_values(each.metrics) for each in settled}
+    measured = {number: metrics for number, metrics in medians.items() if metric in metrics}
+    if not measured:
+        known = sorted({name for metrics in medians.values() for name in metrics})
+        raise OptionError(
+            f"no validator has published {metric} for a model of {task.id}",
+            remedy=(f"Choose among {listed(known)}. " if known else "")
+            + "Validators with a holdout publish the loss, the accuracy and the task's `metrics`.",
+        )
+    direction = direction or _usual_direction(task, metric)
+    if direction not in ("min", "max"):
+        raise OptionError(
+            f"it is not known whether a lower or a higher {metric} is better",
+            remedy='Give the `direction` "min" or "max".',
+        )
+    sign = 1 if direction == "min" else -1
+
+    def rank(number: int) -> tuple[bool, float, float, int]:
+        value = measured[number][metric]  # NaN is stored as the highest value, and is never the best.
+        return value > 0 and is_capped(value), sign * value, measured[number].get("loss", math.inf), number
+
+    return min(measured, key=rank)
+
+
+def is_higher_better(metric: str) -> bool:
+    """Return whether more of a metric is better."""
+    return metric.partition(".")[0] in _HIGHER_IS_BETTER
+
+
+def _usual_direction(task: Task, metric: str) -> str | None:
+    if task.stop is not None and task.stop.metric == metric:
+        return task.stop.direction
+    return "max" if is_higher_better(metric) else "min" if metric in ERROR_METRICS or metric.endswith("loss") else None
 
 
 def diverges(board: ScoreBoard) -> bool:

@@ -62,6 +62,10 @@ class RoundMetrics:
             if pairs
         }
 
+    def measured_by(self, name: str) -> list[str]:
+        """Return the validators that have given a metric. One whose records do not define it is not among them."""
+        return [validator for validator, own in self.validators.items() if name in own.metrics]
+
     def range(self, name: str) -> tuple[float, float]:
         """Return the lowest and highest value of a metric among the validators; the median twice if none is known."""
         values = [value for value, _ in self._values_and_counts(name)] or [self.median[name]]

@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from fabric_fl.aggregation.millionths import examples_in, is_capped, metric_values
 from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schema import CELLS, Number
+from fabric_fl.reporting.best_model import is_higher_better
+from fabric_fl.reporting.history import RoundMetrics
+from fabric_fl.reporting.metric_rounding import EXACT, Rounding
+from fl_chaincode.records import Task
 
-_HIGHER_IS_BETTER = ("accuracy", "auc", "f1", "precision", "recall")
-"""Metrics for which higher values are better. For all others, lower is better."""
 _METRIC_PREFERENCE = ("accuracy", "mae", "rmse", "auc", "f1", "recall", "precision", "loss")
 """A task's main metric is the first of these that it has."""
 
@@ -38,6 +40,8 @@ class Outcome:
         examples: Number of held-out records; None if the ledger does not have it.
         sentence: A sentence for users about the best model's quality.
         value: The best model's value of `metric`.
+        rounding: How the task has rounded its metrics.
+        is_one_site: Whether only one validator has measured `value`, which is then no median.
     """
 
     metric: str
@@ -49,15 +53,37 @@ class Outcome:
     examples: int | None
     sentence: str
     value: float = math.nan
+    rounding: Rounding = EXACT
+    is_one_site: bool = False
+
+    @property
+    def per_hundred(self) -> str:
+        """`value` in per cent, without the sign: "86", or "between 80 and 90" if the task has rounded it."""
+        is_stepped = self.rounding.is_stepped(self.metric, self.value)
+        return self.rounding.between(self.value, 100) if is_stepped else f"{100 * self.value:.0f}"
 
 
-def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]]) -> Outcome | None:
+def outcome_of(
+    task: Task, settled: Mapping[int, Mapping[str, int]], measured: Mapping[int, RoundMetrics]
+) -> Outcome | None:
+    """Return a task's `outcome`, with the precision and the validators that `measured` shows, by round."""
+    summary = outcome(task.model.loss, task.data, settled, Rounding.of(task, measured.values()))
+    if summary is None or not measured:
+        return summary
+    sites = measured.get(summary.best, measured[max(measured)]).measured_by(summary.metric)
+    return replace(summary, is_one_site=len(sites) == 1)
+
+
+def outcome(
+    loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]], rounding: Rounding = EXACT
+) -> Outcome | None:
     """Return a summary of how well a task's models predict; None if validators have not measured any metric yet.
 
     Args:
         loss: The name of the model's loss function.
         data: The task's schema as text; None if it has none.
         settled: The validators' metrics as integers in millionths, by round number.
+        rounding: How the task has rounded them.
     """
     measured = {number: values for number, metrics in settled.items() if (values := metric_values(metrics))}
     if not measured:
@@ -71,9 +97,9 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
     terms, count = terms_of(data), examples_in(settled[last])
     value, guess = measured[best].get(metric_name, newest[metric_name]), baseline_metrics(loss, terms).get(metric_name)
     has_diverged = is_capped(max(0, newest.get("loss", 0)))
-    sentence = _DIVERGED if has_diverged else _quality_sentence(metric_name, value, guess, terms, count)
+    sentence = _DIVERGED if has_diverged else _quality_sentence(metric_name, value, guess, terms, count, rounding)
     curve = curve_metric(newest, is_counted=count is not None)
-    return Outcome(metric_name, curve, newest[metric_name], guess, best, last, count, sentence, value)
+    return Outcome(metric_name, curve, newest[metric_name], guess, best, last, count, sentence, value, rounding)
 
 
 def curve_metric(metrics: Collection[str], *, is_counted: bool) -> str:
@@ -88,11 +114,6 @@ def curve_metric(metrics: Collection[str], *, is_counted: bool) -> str:
 def main_metric(metrics: Collection[str]) -> str:
     """Return which of these metric names to show first: the first in `_METRIC_PREFERENCE`, else the first by name."""
     return next((name for name in _METRIC_PREFERENCE if name in metrics), min(metrics))
-
-
-def is_higher_better(metric: str) -> bool:
-    """Return whether more of a metric is better."""
-    return metric.partition(".")[0] in _HIGHER_IS_BETTER
 
 
 def decimals(examples: int | None) -> int:
@@ -162,11 +183,11 @@ def _mean_absolute_deviation(counts: tuple[int, ...], terms: DataSpec) -> float:
 
 
 def _quality_sentence(
-    metric: str, value: float, guess: float | None, terms: DataSpec | None, examples: int | None
+    metric: str, value: float, guess: float | None, terms: DataSpec | None, examples: int | None, rounding: Rounding
 ) -> str:
     """Return a sentence with the common model's metric, beside that of a constant guess if it is known."""
     if metric == "accuracy":
-        return _accuracy_sentence(value, guess, terms, examples)
+        return _accuracy_sentence(value, guess, terms, examples, rounding)
     target = terms.schema.column(terms.schema.target) if terms else None
     if isinstance(target, Number) and terms is not None and metric in ("mae", "rmse", "loss") and value >= 0:
         scale = float(terms.scaling[target.name][1])
@@ -182,6 +203,8 @@ def _quality_sentence(
     digits = decimals(examples)
     comparison = f"; the simplest guess has {guess:.{digits}f}" if guess is not None else ""
     written = f"{value:.{digits}f}" if value == 0 or 10**-digits <= abs(value) < 1e5 else f"{value:.3g}"
+    if rounding.is_rounded(metric):
+        written = rounding.between(value) if rounding.is_stepped(metric, value) else rounding.text(metric, value)
     return f"The common model's {metric} is {written}{comparison}."
 
 
@@ -190,11 +213,15 @@ def _three_significant_digits(value: float) -> str:
     return f"{round(value, places):,.{max(0, places)}f}"
 
 
-def _accuracy_sentence(value: float, guess: float | None, terms: DataSpec | None, examples: int | None) -> str:
+def _accuracy_sentence(
+    value: float, guess: float | None, terms: DataSpec | None, examples: int | None, rounding: Rounding
+) -> str:
     """Return a sentence with the model's accuracy, beside that of always guessing the commonest class if known."""
     digits = 0 if examples is None else decimals(examples) - 2
-    about = "about " if examples is None else ""  # Masked tasks publish only a rounded accuracy.
-    own = f"The common model is right for {about}{100 * value:.{digits}f} of 100 {'records' if terms else 'examples'}"
+    right = f"{'about ' if examples is None else ''}{100 * value:.{digits}f}"
+    if rounding.is_stepped("accuracy", value):
+        right = rounding.between(value, 100)
+    own = f"The common model is right for {right} of 100 {'records' if terms else 'examples'}"
     usual = commonest_outcome(terms) if terms else None
     if guess is None or usual is None:
         return f"{own}."

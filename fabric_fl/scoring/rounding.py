@@ -9,15 +9,19 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-from fabric_fl.aggregation.millionths import ERROR_METRICS, encode_metrics, metric_values
+from fabric_fl.aggregation.millionths import (
+    ERROR_METRICS,
+    PROPORTION_STEPS,
+    ROUNDED_DIGITS,
+    encode_metrics,
+    metric_values,
+)
 from fl_chaincode.training.metric_digits import SUFFIX
 
 MIN_EXAMPLES = 10
 """The fewest held-out examples for which a proportion is published."""
 
 _ONE = 10**6  # in millionths
-_STEPS: tuple[int, ...] = tuple(factor * 10**power for power in range(6) for factor in (1, 2, 5))
-_DIGITS = 3
 
 
 def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str | None = None) -> dict[str, int]:
@@ -39,9 +43,11 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
             continue
         if name in ERROR_METRICS or not 0 <= value <= _ONE:
             if name + SUFFIX in metrics:
-                published |= encode_metrics({name: float(f"{number:.{_DIGITS}g}")})
+                published |= encode_metrics({name: float(f"{number:.{ROUNDED_DIGITS}g}")})
             else:
-                published[name] = round(value, _DIGITS - len(str(abs(value)))) if abs(value) >= 10**_DIGITS else value
+                published[name] = (
+                    round(value, ROUNDED_DIGITS - len(str(abs(value)))) if abs(value) >= 10**ROUNDED_DIGITS else value
+                )
         elif examples is None or examples >= MIN_EXAMPLES:
             step = _step(examples or MIN_EXAMPLES)
             published[name] = min(_ONE, round(value / step) * step)
@@ -49,6 +55,6 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
 
 
 def _step(examples: int) -> int:
-    """Return the rounding step for proportions, in millionths: the smallest of `_STEPS` from 1/(2√examples) up."""
+    """Return the rounding step for proportions, in millionths: the smallest that is no finer than 1/(2√examples)."""
     least = _ONE / (2 * math.sqrt(examples))
-    return min(step for step in _STEPS if step >= least)
+    return min(step for step in PROPORTION_STEPS if step >= least)

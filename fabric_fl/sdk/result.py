@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
@@ -17,15 +17,16 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import distinct, listed, named
 from fabric_fl.ledger.receipts import Receipt, ReceiptError
 from fabric_fl.models import CommittedModel
-from fabric_fl.notebook import plot_contributions, plot_history
+from fabric_fl.notebook import plot_contributions
 from fabric_fl.reporting.contributions import Contributions, contributions
-from fabric_fl.reporting.history import metric_text, metrics_of_row, round_metrics, rows_of, stored_models
+from fabric_fl.reporting.history import round_metrics, rows_of, stored_models
 from fabric_fl.reporting.left_out import left_out, left_out_notes
 from fabric_fl.reporting.payments import Payment, is_checking_uneven, split_payments
 from fabric_fl.reporting.problems import Evidence, TaskProblem, task_problems
 from fabric_fl.reporting.score_findings import IdleRounds, score_findings
 from fabric_fl.sdk.display import PrintableTable
 from fabric_fl.sdk.errors import UnknownNameError
+from fabric_fl.sdk.history import History
 from fabric_fl.sdk.native_model import module_builder
 from fl_chaincode.records import Opening
 
@@ -122,45 +123,6 @@ class Scores(PrintableTable, Mapping[str, Score]):
     def _notes(self) -> Sequence[str]:
         """Return the sentences to print below the table of scores: `note`, and then `findings`."""
         return [*super()._notes(), *self.findings]
-
-
-class History(PrintableTable, list[dict[str, Any]]):
-    """A task's training history: a list with one dict per committed round.
-
-    It prints as a table, and can be passed to `pandas.DataFrame`.
-
-    A row has `model`, `round`, `trainers` and `digest`. Once validators have measured the model, it also has:
-
-    - `mean`: each metric's mean, weighted by the validators' held-out records. It is empty if the task does not reveal
-    the numbers of records.
-    - `validators`: each one's own metrics and `examples`, by its name.
-    - `loss`, the other metrics and `examples`: the median of the validators, which decisions use.
-    """
-
-    def __init__(self, iterable: Iterable[dict[str, Any]] = (), /, task: Task | None = None) -> None:
-        super().__init__(iterable)
-        self._task = task
-
-    def plot(self, metric: str | None = None) -> Axes:
-        """Plot a metric over the task's rounds, as the validators' median and range, and return matplotlib's axes.
-
-        Args:
-            metric: The metric's name, such as `loss`; if None, one is chosen automatically.
-        """
-        if self._task is None:
-            raise FabricFLError("this history has no task", code="FL-NOTEBOOK-METRIC", remedy="Plot `result.history`.")
-        return plot_history(self._task, self, metric)
-
-    def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
-        last = ("trainers", "digest")
-        rows = [_history_cells(row) for row in self]
-        headings = [*dict.fromkeys(("model", "round", *(name for row in rows for name in row if name not in last)))]
-        return [*headings, *last], [[row.get(name, "-") for name in (*headings, *last)] for row in rows]
-
-    def _notes(self) -> Sequence[str]:
-        """Return the sentence below the table that says how several validators' metrics were combined, if any were."""
-        is_combined = any(len(row.get("validators", ())) > 1 for row in self)
-        return ["Metrics: the median of the validators; in brackets, the range."] if is_combined else []
 
 
 @dataclass(frozen=True)
@@ -289,22 +251,6 @@ def _from_task(model: CommittedModel) -> Any:
 def _given(model: Any) -> Any:
     """Return the argument unchanged. Unlike a lambda, this function can be pickled."""
     return model
-
-
-def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
-    """Format one round of a task's history as text cells, with each metric's value and its range over validators."""
-    measured = metrics_of_row(row)
-    cells = {
-        name: metric_text(value) if isinstance(value, float) else str(value)
-        for name, value in row.items()
-        if not isinstance(value, Mapping)
-    }
-    for name, value in measured.median.items():
-        lowest, highest = map(metric_text, measured.range(name))
-        cells[name] = metric_text(value) + (f" ({lowest} to {highest})" if len(measured.validators) > 1 else "")
-    if measured.examples is not None:
-        cells["examples"] = str(measured.examples)
-    return cells | {"trainers": ", ".join(row["trainers"]), "digest": row["digest"][:12]}
 
 
 def _with_names(problems: Sequence[TaskProblem], ledger: FLLedger) -> tuple[TaskProblem, ...]:

@@ -14,6 +14,7 @@ from fabric_fl import _text
 from fabric_fl.aggregation.millionths import examples_in, metric_values
 from fabric_fl.ledger.display_names import named as names_in
 from fabric_fl.reporting.history import metric_text
+from fabric_fl.reporting.metric_rounding import EXACT, Rounding
 from fabric_fl.reporting.model_quality import decimals
 from fabric_fl.reporting.task_text import thousands
 from fabric_fl.web.queries import Wait
@@ -73,13 +74,19 @@ def coded(text: str) -> Markup:
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704 -- it is escaped
 
 
-def measured(metrics: Mapping[str, int]) -> dict[str, str]:
+def measured(metrics: Mapping[str, int], rounding: Rounding = EXACT) -> dict[str, str]:
     """Format a round's metrics, given in millionths, by name; more held-out records give more decimals."""
-    return {name: figure(value, decimals(examples_in(metrics))) for name, value in metric_values(metrics).items()}
+    digits = decimals(examples_in(metrics))
+    return {name: figure(name, value, digits, rounding) for name, value in metric_values(metrics).items()}
 
 
-def figure(value: float, digits: int) -> str:
-    """Format a metric with `digits` decimals, or in a compact form if it is very small or very large."""
+def figure(name: str, value: float, digits: int, rounding: Rounding = EXACT) -> str:
+    """Format a metric with `digits` decimals, or in a compact form if it is very small or very large.
+
+    A metric that its task has rounded gets only the digits that it has.
+    """
+    if rounding.is_rounded(name):
+        return rounding.text(name, value)
     return f"{value:.{digits}f}" if value == 0 or 10**-digits <= abs(value) < 1e5 else metric_text(value)
 
 

@@ -11,6 +11,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import as_words
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.reporting.metric_rounding import EXACT
 from fabric_fl.reporting.model_quality import Outcome, commonest_outcome, terms_of
 from fl_chaincode.records import Task
 
@@ -68,14 +69,14 @@ def _validator_headline(terms: DataSpec, outcome: Outcome) -> Headline:
     if outcome.metric == "auc":
         name = as_words(terms.schema.target)
         sentence = (
-            f"In {100 * outcome.value:.0f} of 100 pairs, one with {name} and one without, the model gives the one with "
+            f"In {outcome.per_hundred} of 100 pairs, one with {name} and one without, the model gives the one with "
             f"{name} the higher risk; by chance, it would be 50."
         )
         return Headline(sentence, numbers=measured_on)
     if outcome.metric != "accuracy" or outcome.guess is None or usual is None:
         return Headline(outcome.sentence, numbers=measured_on)
-    right, always = (100 * share for share in (outcome.value, outcome.guess))
-    sentence = f"The model is right for {right:.0f} in 100 records; always saying “{usual}” is right for {always:.0f}."
+    right, always = outcome.per_hundred, 100 * outcome.guess
+    sentence = f"The model is right for {right} in 100 records; always saying “{usual}” is right for {always:.0f}."
     if not _differs_from_guess(outcome):
         sentence += " The data do not show a difference."
     return Headline(sentence, numbers=measured_on)
@@ -94,7 +95,7 @@ def _benefit_headline(terms: DataSpec, outcome: Outcome, benefit: Report) -> Hea
     if not right or usual is None:
         return Headline(outcome.sentence, benefit.title, numbers)
     judged = replace(outcome, metric="accuracy", value=right / records, guess=always / records, examples=round(records))
-    return replace(_validator_headline(terms, judged), people=benefit.title, numbers=numbers)
+    return replace(_validator_headline(terms, replace(judged, rounding=EXACT)), people=benefit.title, numbers=numbers)
 
 
 def _differs_from_guess(outcome: Outcome) -> bool:

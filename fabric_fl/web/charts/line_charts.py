@@ -6,9 +6,11 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from fabric_fl.reporting.best_model import is_higher_better
 from fabric_fl.reporting.contributions import Contributions
 from fabric_fl.reporting.history import RoundMetrics
-from fabric_fl.reporting.model_quality import curve_metric, decimals, is_higher_better, main_metric
+from fabric_fl.reporting.metric_rounding import EXACT, Rounding
+from fabric_fl.reporting.model_quality import curve_metric, decimals, main_metric
 from fabric_fl.web.filters import NOTHING, figure
 
 WIDTH, HEIGHT = 640, 270
@@ -52,6 +54,7 @@ class Plot:
         better: "more" or "less": the direction in which the metric improves.
         guess: The metric's value for the simplest guess, drawn as a baseline; None if it is unknown.
         guess_name: What the legend calls the baseline.
+        precision: How coarsely a masked task has rounded the metric, such as "±0.1"; "" if it is no such proportion.
     """
 
     metric: str
@@ -63,6 +66,7 @@ class Plot:
     up: tuple[Tick, ...]
     guess: Tick | None = None
     guess_name: str = "simplest guess"
+    precision: str = ""
 
 
 @dataclass(frozen=True)
@@ -90,6 +94,7 @@ def plots(
     guesses: Mapping[str, float],
     first_metric: str = "",
     order: Sequence[str] = (),
+    rounding: Rounding = EXACT,
 ) -> list[Plot]:
     """Return a line chart over rounds for each metric, with a line for each validator and one for their median.
 
@@ -98,30 +103,30 @@ def plots(
         guesses: Each metric's value for a model that always predicts the same, drawn as a baseline.
         first_metric: The metric of the first chart. The chart of the loss comes next.
         order: Organisations by MSP ID, so that each has the same colour in all charts.
+        rounding: How the task has rounded its metrics.
     """
     overall, digits = _median_curves(measured), _decimals_for_metrics(measured)
-    return [
-        _line_chart(
-            metric, {"": overall[metric], **_validator_curves(measured, metric)}, guesses.get(metric), digits, order
-        )
-        for metric in _metrics_in_display_order(overall, first_metric)
-    ]
+    charts = []
+    for metric in _metrics_in_display_order(overall, first_metric):
+        curves = {"": overall[metric], **_validator_curves(measured, metric)}
+        charts.append(_line_chart(metric, curves, guesses.get(metric), digits, order, dict.fromkeys(curves, rounding)))
+    return charts
 
 
-def comparison_plots(tasks: Mapping[str, Mapping[int, RoundMetrics]]) -> list[Plot]:
+def comparison_plots(tasks: Mapping[str, Mapping[int, RoundMetrics]], roundings: Mapping[str, Rounding]) -> list[Plot]:
     """Return a chart for each metric with one line for each task, from each task's measurements by its ID."""
     overall = {task: _median_curves(measured) for task, measured in tasks.items()}
     names = {metric for curves in overall.values() for metric in curves}
     digits, charts = max(map(_decimals_for_metrics, tasks.values())), []
     for metric in _metrics_in_display_order(names, main_metric(names) if names else ""):
         curves = {task: curves[metric] for task, curves in overall.items() if metric in curves}
-        plot = _line_chart(metric, curves, None, digits, tuple(tasks))
+        plot = _line_chart(metric, curves, None, digits, tuple(tasks), roundings)
         lines = tuple(replace(line, msp_id="", task=line.msp_id) for line in plot.lines)
         charts.append(replace(plot, lines=lines))
     return charts
 
 
-def sparkline(measured: Mapping[int, RoundMetrics]) -> Sparkline | None:
+def sparkline(measured: Mapping[int, RoundMetrics], rounding: Rounding = EXACT) -> Sparkline | None:
     """Return a small chart without axes of a task's main metric over rounds; None if nothing has been measured."""
     overall, digits = _median_curves(measured), _decimals_for_metrics(measured)
     if not overall:
@@ -133,7 +138,8 @@ def sparkline(measured: Mapping[int, RoundMetrics]) -> Sparkline | None:
         f"{100 * (round_ - rounds[0]) / across:.1f} {30 * (1 - (value - low) / height) if height else 15:.1f}"
         for round_, value in overall[metric]
     ]
-    return Sparkline(metric, _svg_path(points), figure(values[0], digits), figure(values[-1], digits))
+    first, last = (figure(metric, value, digits, rounding) for value in (values[0], values[-1]))
+    return Sparkline(metric, _svg_path(points), first, last)
 
 
 def _median_curves(measured: Mapping[int, RoundMetrics]) -> Mapping[str, _Points]:
@@ -184,7 +190,9 @@ def contribution_plot(scored: Contributions, order: Sequence[str] = ()) -> Plot 
     curves = _lowest_and_highest_curves({msp_id: list(curve.items()) for msp_id, curve in scored.curves().items()})
     if all(len(curve) < 2 for curve in curves.values()):
         return None
-    return replace(_line_chart("contribution", curves, 1, None, order, floor=0), better="more", guess_name="average")
+    return replace(
+        _line_chart("contribution", curves, 1, None, order, {}, floor=0), better="more", guess_name="average"
+    )
 
 
 def _line_chart(
@@ -193,12 +201,14 @@ def _line_chart(
     guess: float | None,
     digits: int | None,
     order: Sequence[str],
+    roundings: Mapping[str, Rounding],
     floor: float | None = None,
 ) -> Plot:
     """Lay out a line chart of one metric over rounds, with a line for each key of `curves`.
 
     A key is an MSP ID, a task ID, or "" for the line that combines all validators. If `guess` is given, a horizontal
     reference line is drawn at that value. Values are shown with `digits` decimals, or with two if it is None.
+    `roundings` says how each curve's values were rounded.
     """
     rounds = [round_ for curve in curves.values() for round_, _ in curve]
     values = [value for curve in curves.values() for _, value in curve]
@@ -213,15 +223,17 @@ def _line_chart(
     def y(value: float) -> float:
         return TOP + (HEIGHT - TOP - BOTTOM) * (1 - (value - low) / ((high - low) or 1))
 
-    def text(value: float) -> str:
-        return f"{value:.2f}" if digits is None else figure(value, digits)
+    def text(value: float, rounding: Rounding = EXACT) -> str:
+        return f"{value:.2f}" if digits is None else figure(metric, value, digits, rounding)
+
+    step = max((each.step for each in roundings.values() if each.is_stepped(metric, values[-1])), default=0)
 
     lines = []
     colours = [msp_id for msp_id in dict.fromkeys((*order, *curves)) if msp_id]
     for msp_id, curve in curves.items():
         path = _svg_path([f"{x(round_):.1f} {y(value):.1f}" for round_, value in curve])
         style = f"line-{colours.index(msp_id) % COLOURS}" if msp_id else "median"
-        texts = [text(value) for _, value in curve]
+        texts = [text(value, roundings.get(msp_id, EXACT)) for _, value in curve]
         lines.append(Line(msp_id, style, path, texts[-1] if curve[-1][0] == last else NOTHING, " ".join(texts)))
     across = [
         Tick(round(x(at), 1), f"{at:g}")
@@ -238,6 +250,7 @@ def _line_chart(
         across=tuple(across),
         up=tuple(Tick(round(y(at), 1), f"{at:.6g}") for at in ticks),
         guess=None if guess is None else Tick(round(y(guess), 1), text(guess)),
+        precision=f"±{step / 2:g}" if step else "",
     )
 
 

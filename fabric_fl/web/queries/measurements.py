@@ -7,12 +7,20 @@ from collections import defaultdict
 
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.history import RoundMetrics, round_metrics
+from fabric_fl.reporting.metric_rounding import Rounding
+from fabric_fl.web.queries.records import require_record
 from fabric_fl.web.queries.settlement_cache import until_next_settlement
-from fl_chaincode.records import Opening
+from fl_chaincode.records import Opening, Task
 
 _OPENINGS = 3200
 """Rounds are sampled so that a page reads about this many reports of metrics (one per validator and round)."""
 _MIN_ROUNDS, _MAX_ROUNDS = 30, 200
+
+
+@until_next_settlement
+def rounding_of(reading: Snapshot, task: str) -> Rounding:
+    """Return how a task has rounded its metrics."""
+    return Rounding.of(require_record(reading, Task, task), measurements(reading, task).values())
 
 
 @until_next_settlement

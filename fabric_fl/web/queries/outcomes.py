@@ -9,7 +9,8 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.reporting import best_model
-from fabric_fl.reporting.model_quality import Outcome, outcome
+from fabric_fl.reporting.model_quality import Outcome, outcome_of
+from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.problems import problems_of
 from fabric_fl.web.queries.records import require_record
 from fabric_fl.web.queries.settlement_cache import until_next_settlement
@@ -47,7 +48,7 @@ def _assess_models(reading: Snapshot, name: str) -> TaskOutcome | None:
     """Find a training task's best model, and on whose records the newest is far worse; None if none was measured."""
     spec = require_record(reading, Task, name)
     settled = medians(reading, name)
-    result = outcome(spec.model.loss, spec.data, settled)
+    result = outcome_of(spec, settled, measurements(reading, name))
     if result is None:
         return None
     number, newest = (require_record(reading, Round, name, round_).j for round_ in (result.best, result.last))

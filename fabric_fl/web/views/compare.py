@@ -11,7 +11,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.charts.line_charts import COLOURS, Plot, comparison_plots
 from fabric_fl.web.filters import NOTHING
-from fabric_fl.web.queries.measurements import measurements
+from fabric_fl.web.queries.measurements import measurements, rounding_of
 from fabric_fl.web.queries.questions import is_training
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.view_context import View
@@ -51,9 +51,10 @@ def compare_page(view: View, names: Sequence[str]) -> ComparePage:
     for task in tasks:
         if not is_training(Question(view.ledger, task.id)):
             raise FabricFLError(f"{task.id} is not a training task", code="FL-PAGE", remedy=remedy)
+    roundings = {name: rounding_of(view.snapshot, name) for name in names}
     return ComparePage(
         tasks=tuple(summary(view, name) for name in names),
-        plots=tuple(comparison_plots({name: measurements(view.snapshot, name) for name in names})),
+        plots=tuple(comparison_plots({name: measurements(view.snapshot, name) for name in names}, roundings)),
         differences=_differing_settings([dict(_flatten_settings(task.to_json())) for task in tasks]),
     )
 

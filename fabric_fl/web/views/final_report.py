@@ -24,7 +24,7 @@ from fabric_fl.ledger.status import Contribution
 from fabric_fl.reporting.best_model import BestModel, best_model
 from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.history import RoundMetrics, read_round_metrics
-from fabric_fl.reporting.model_quality import Outcome, baseline_metrics, outcome, terms_of
+from fabric_fl.reporting.model_quality import Outcome, baseline_metrics, outcome_of, terms_of
 from fabric_fl.reporting.payments import Payment, split_payments
 from fabric_fl.reporting.retraction import warnings_about
 from fabric_fl.reporting.score_findings import read_score_findings
@@ -210,12 +210,12 @@ def closing_report(
     settled = {scored.round: scored.settlement.metrics for scored in board.rounds if scored.settlement is not None}
     terms = terms_of(record.data)
     answers = table is not None or kind_of(record.model.kind).is_analysis
-    result = None if answers else outcome(record.model.loss, record.data, settled)
     settlements = [scored.settlement for scored in board.rounds if scored.settlement is not None]
-    if result is not None and measured is None:
-        measured = read_round_metrics(ledger, task, settlements)
+    if measured is None:
+        measured = {} if answers else read_round_metrics(ledger, task, settlements)
+    result = None if answers else outcome_of(record, settled, measured)
     drawn = (
-        plots(measured, baseline_metrics(record.model.loss, terms), result.curve, record.trainers)
+        plots(measured, baseline_metrics(record.model.loss, terms), result.curve, record.trainers, result.rounding)
         if result and measured
         else []
     )

@@ -13,12 +13,13 @@ from starlette.routing import Route
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.waiting import waits_or_stop
+from fabric_fl.reporting.metric_rounding import Rounding
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import Question, has_rounded_counts, name_of
 from fabric_fl.web import queries
 from fabric_fl.web.frame import Pages, paging_position
 from fabric_fl.web.queries.findings import recent_findings
-from fabric_fl.web.queries.measurements import measurements
+from fabric_fl.web.queries.measurements import measurements, rounding_of
 from fabric_fl.web.queries.questions import times_of
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
@@ -79,6 +80,8 @@ class RoundPage(Page):
 
     it: queries.RoundReport
     """Each organisation's actions, and the transactions."""
+    rounding: Rounding
+    """How the task has rounded its metrics."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -118,7 +121,7 @@ def rounds_page(snapshot: Snapshot, caller: Caller, name: str, first: int | None
         state=status.state,
         waits=waits_or_stop(ledger, status),
         trainers=len(status.task.trainers),
-        checks=checks(name, queries.round_lines(snapshot, name, first, rounds_shown(status.task))),
+        checks=checks(snapshot, name, queries.round_lines(snapshot, name, first, rounds_shown(status.task))),
     )
 
 
@@ -184,7 +187,8 @@ def _data_page(snapshot: Snapshot, request: Request) -> Page:
 
 
 def _round_page(snapshot: Snapshot, request: Request) -> Page:
-    return RoundPage(it=queries.round_report(snapshot, request.path_params["task"], request.path_params["number"]))
+    report = queries.round_report(snapshot, request.path_params["task"], request.path_params["number"])
+    return RoundPage(it=report, rounding=rounding_of(snapshot, report.task))
 
 
 def _payments_page(snapshot: Snapshot, request: Request) -> Page:

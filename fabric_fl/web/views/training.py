@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from fabric_fl.analyses.presentation import Headline
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.reporting.left_out import left_out_notes
+from fabric_fl.reporting.metric_rounding import Rounding
 from fabric_fl.reporting.model_quality import baseline_metrics, terms_of
 from fabric_fl.reporting.problems import TaskProblem
 from fabric_fl.reporting.revoked import RevokedData, revoked_data
@@ -16,7 +17,7 @@ from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web import queries
 from fabric_fl.web.charts.line_charts import Plot, contribution_plot, plots
 from fabric_fl.web.queries.findings import Findings, recent_findings
-from fabric_fl.web.queries.measurements import measurements
+from fabric_fl.web.queries.measurements import measurements, rounding_of
 from fabric_fl.web.queries.pay import Share
 from fabric_fl.web.queries.problems import problems_of
 from fabric_fl.web.queries.questions import QuestionLine
@@ -94,6 +95,7 @@ class Checks:
         committed: The numbers of the rounds that made a model, in order.
         checkers: Each organisation that was a validator in a round that made a model, or recomputed such a round.
         older: The value of `before` for the earlier rounds; None if there are none.
+        rounding: How the task has rounded its metrics.
     """
 
     task: str
@@ -101,6 +103,7 @@ class Checks:
     committed: tuple[int, ...]
     checkers: tuple[Checker, ...]
     older: int | None
+    rounding: Rounding
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -164,7 +167,7 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
         problems=problems,
         plots=_metric_plots(reading, task.id),
         earnings=earnings(reading, task, queries.pay(reading, task.id, limit=1), problems),
-        checks=checks(task.id, it.rounds),
+        checks=checks(reading, task.id, it.rounds),
         steps=tuple(step for step in queries.steps(reading, view.caller) if step.task == task.id),
         usage=usage(ledger, task),
         agreed=agreement_of(task),
@@ -198,7 +201,8 @@ def _metric_plots(snapshot: Snapshot, name: str) -> tuple[Plot, ...]:
         queries.task_outcome(snapshot, task.to_json()),
         baseline_metrics(task.model.loss, terms_of(task.data)),
     )
-    return tuple(plots(measurements(snapshot, name), known, result.outcome.curve if result else "", task.trainers))
+    first = result.outcome.curve if result else ""
+    return tuple(plots(measurements(snapshot, name), known, first, task.trainers, rounding_of(snapshot, name)))
 
 
 @until_next_settlement
@@ -214,7 +218,7 @@ def rounds_shown(task: Task) -> int:
     return max(10, min(_ROUNDS, _ATTESTATIONS // len(task.validators)))
 
 
-def checks(task: str, rounds: Sequence[queries.RoundLine]) -> Checks:
+def checks(snapshot: Snapshot, task: str, rounds: Sequence[queries.RoundLine]) -> Checks:
     """Return, for each validator and committed round, whether the validator computed the same result as was committed.
 
     `rounds` must have the newest round first.
@@ -229,4 +233,6 @@ def checks(task: str, rounds: Sequence[queries.RoundLine]) -> Checks:
         for msp_id in dict.fromkeys(msp_id for line in committed for msp_id in line.checks)
     )
     older = rounds[-1].number if rounds and rounds[-1].number > 1 else None
-    return Checks(task, tuple(rounds), tuple(line.number for line in committed), checkers, older)
+    return Checks(
+        task, tuple(rounds), tuple(line.number for line in committed), checkers, older, rounding_of(snapshot, task)
+    )

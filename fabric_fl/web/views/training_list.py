@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from fabric_fl.ledger.waiting import Wait, waits_or_stop
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.charts.line_charts import Sparkline, sparkline
-from fabric_fl.web.queries.measurements import measurements
+from fabric_fl.web.queries.measurements import measurements, rounding_of
 from fabric_fl.web.queries.questions import QuestionLine, training_tasks
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.view_context import View
@@ -88,6 +88,6 @@ def summary(view: View, name: str) -> TrainingSummary:
         models=status.head.j,
         planned=status.task.rounds,
         waits=waits_or_stop(view.ledger, status),
-        curve=sparkline(measurements(view.snapshot, name)),
+        curve=sparkline(measurements(view.snapshot, name), rounding_of(view.snapshot, name)),
         errand=pending_action(view, line) if line.progress.is_open else None,
     )

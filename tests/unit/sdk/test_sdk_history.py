@@ -53,6 +53,22 @@ def test_history_has_each_validator_and_the_accuracy_on_all_held_out_records(une
     assert list(frame.loc[2, ["accuracy_mean", "accuracy_min"]]) == pytest.approx([pooled, own[0]], abs=1e-6)
 
 
+def test_one_model_is_shown_at_each_organisation_with_both_means(uneven):
+    right = {name: (uneven.model.predict(x)[:, 0] > 0.5) == y for name, (x, y) in HELD_OUT.items()}
+    plain, pooled = np.mean([hits.mean() for hits in right.values()]), np.concatenate(list(right.values())).mean()
+
+    table = uneven.history.by_organisation()
+
+    assert (table.number, table["South"]["examples"], uneven.history.by_organisation(1).number) == (2, 20, 1)
+    assert (table.mean["accuracy"], table.weighted_mean["accuracy"]) == pytest.approx((plain, pooled), abs=1e-6)
+    assert [line.split()[:2] for line in str(table).splitlines()[3:5]] == [
+        ["East", f"{right['East'].mean():.4f}"],
+        ["mean", f"{plain:.4f}"],
+    ]
+    with pytest.raises(FabricFLError, match="no validator has measured model 3"):
+        uneven.history.by_organisation(3)
+
+
 def test_history_plots_the_median_and_the_range(uneven):
     pyplot = pytest.importorskip("matplotlib.pyplot")
     axes = uneven.history.plot("loss")

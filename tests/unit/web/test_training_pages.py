@@ -4,12 +4,17 @@ import re
 from functools import partial
 from html import unescape
 from importlib import import_module
+from types import SimpleNamespace
 
+import numpy as np
 import pytest
 from contract.contract_scenario import ORG1, ORG2, ORG3, caller
+from mirrored import RecordedLedger
+from network_in_memory import network_in_memory
 from scenes import Consortium
 from served_pages import ATTRIBUTES, Client, ServedPages
 
+from fabric_fl import weights_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.score_findings import IdleRounds, ScoreFindings
 from fabric_fl.web.queries import findings, measurements
@@ -307,3 +312,20 @@ def test_a_tasks_page_names_the_member_that_was_left_out(pages, tmp_path):
 
     assert "The update of Lakeview Medical Centre was missing in 1 of 1 round that selected it." in page
     assert "that selected it" not in read(pages, "/tasks/first")
+
+
+def test_pages_show_how_coarse_a_masked_tasks_figures_are_and_who_measured_them(tmp_path, monkeypatch):
+    ledger = RecordedLedger((ORG1, ORG2, ORG3))
+    monkeypatch.setattr("fl_chaincode.memory.MemoryLedger", lambda _: ledger)
+    model = {"w": np.zeros(1, "f4")}
+    own = {"model": model, "fit": lambda model, _: {"w": model["w"] + 1}, "examples": 40}
+    with network_in_memory(tmp_path / "network", []) as network:
+        network["North"].create_task("masked", weights_of(model), rounds=1, masking={"groups": 1})
+        network.train("masked", holdout={"North": "scans"}, evaluate=lambda *_: {"loss": 0.5, "accuracy": 0.91}, **own)
+
+    with serving(SimpleNamespace(ledger=ledger), tmp_path) as served:
+        task, round_ = (read(served, f"/tasks/masked{page}") for page in ("", "/rounds/1"))
+
+    assert "right for between 90 and 100 of 100 examples. Only one organisation measured this" in task
+    assert "Accuracy , more is better; rounded, ±0.1" in task
+    assert all("≈1.0" in text and "so ±0.1" in text and "1.000" not in text for text in (task, round_))

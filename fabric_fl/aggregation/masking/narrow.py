@@ -27,6 +27,7 @@ from fabric_fl.aggregation.masking.weighting import UpdateWeighting
 from fabric_fl.aggregation.narrowing import random_rounding, within_norm
 from fabric_fl.aggregation.quantisation import BLOCK, Float64, Int32, quantise
 from fabric_fl.aggregation.robust import NormBound
+from fabric_fl.aggregation.rounding_error import ErrorSum, RoundingErrors
 from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.server_optimizers import server_step
 from fabric_fl.aggregation.tensors import Layout, Tensors
@@ -88,12 +89,14 @@ class NarrowUpdate:
         shifts: Each tensor's step is 2^shift units of the task's quantisation.
         steps: The member's part of its group's mean update in such steps, int16, in the model's layout.
         clipped: How many values of a tensor exceeded the member's share of the range, by name, if any did.
+        errors: Each tensor's rounding error, without what was clipped.
     """
 
     header: UpdateHeader
     shifts: tuple[int, ...]
     steps: Tensors
     clipped: Mapping[str, int]
+    errors: RoundingErrors
 
     @classmethod
     def of(
@@ -118,7 +121,7 @@ class NarrowUpdate:
 
         def rounded(factor: float) -> NarrowUpdate:
             steps, round_at_random = np.empty(q.size, np.int16), random_rounding(header)
-            start, clipped = 0, dict[str, int]()
+            start, clipped, errors = 0, dict[str, int](), {name: ErrorSum() for name in q}
             for place, ((name, array), shift) in enumerate(zip(q.items(), shifts, strict=True)):
                 most = int(min(NARROW_RANGE, weighting.bound >> shift) * share)
                 for part in _pieces(array):
@@ -126,11 +129,12 @@ class NarrowUpdate:
                     # If the task's bound is the limit, `quantise` has already reported the clipping.
                     if weighting.bound >> shift > NARROW_RANGE and (count := np.count_nonzero(np.abs(x) > most)):
                         clipped[name] = clipped.get(name, 0) + int(count)
-                    steps[start : start + x.size] = np.clip(
-                        round_at_random(np.trunc(x) if place in statistics else x), -most, most
-                    )
+                    exact = np.clip(x, -most, most)
+                    sent = np.clip(round_at_random(np.trunc(x) if place in statistics else x), -most, most)
+                    steps[start : start + x.size] = sent
+                    errors[name].add(exact, sent, 2**shift / float(share))
                     start += x.size
-            return cls(header, shifts, q.layout.split(steps), clipped)
+            return cls(header, shifts, q.layout.split(steps), clipped, errors)
 
         return within_norm(rounded, cls._weighted_slices, limit)
 

@@ -24,6 +24,7 @@ from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import own_update
+from fabric_fl.jobs.rounding_notice import RoundingWatch
 from fabric_fl.learning import TrainResult
 from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.errors import DataError
@@ -80,6 +81,7 @@ class MaskedRole:
         self._publisher = publisher
         self._train = train
         self._scaffold = scaffold
+        self._rounding = RoundingWatch(context.task.id, 16, context.notify)
         self._trained: dict[int, TrainResult] = {}  # by model number: results of training early to count the examples
         self._skipped: int | None = None  # the model for which the trainer has no examples
         self._has_warned = False
@@ -481,10 +483,11 @@ class MaskedRole:
         return entry
 
     def _narrow_update(self, round_: Round, header: UpdateHeader, weighting: UpdateWeighting) -> NarrowUpdate:
-        """Train, and return the update with 16 bits. Notify the user of what its range clipped."""
+        """Train, and return the update with 16 bits. Notify the user of what was drowned or clipped."""
         shifts = shared_shifts(self._committed_changes(round_.j - 1), weighting.f, weighting.bound)
         trained = self._result(round_)
         update = NarrowUpdate.of(header, weighting, trained.delta, shifts, self._context.statistics_in(trained.delta))
+        self._rounding.check(round_.number, update.errors)
         if update.clipped:
             most = max(update.clipped, key=update.clipped.__getitem__).partition(":")[2]
             self._context.notify(

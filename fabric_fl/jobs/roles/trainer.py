@@ -10,6 +10,7 @@ import logging
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 from typing import Protocol
 
 from fabric_fl._waivers import CLIPPED_UPDATE, NOISY_MODEL, how_to_waive, waived
@@ -21,6 +22,7 @@ from fabric_fl.jobs.journal import UpdateEntry, new_nonce
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import hand_over, own_update
+from fabric_fl.jobs.rounding_notice import RoundingWatch
 from fabric_fl.jobs.scaffold import Scaffold
 from fabric_fl.learning import DataError, ModelError, TrainResult, make_update
 from fabric_fl.learning.disclosure.example_filter import ExampleFilter
@@ -87,6 +89,7 @@ class TrainerRole:
         _inherit_own_layers(context)
         _inherit_local_arrays(context)
         self._scaffold = _scaffold(context)
+        self._rounding = RoundingWatch(context.task.id, 8, context.notify)
         self._masked = MaskedRole(context, publisher, self._train_locally, self._scaffold)
         role = kind_of(context.task.model.kind).hooks.role
         self._custom: CustomRole | None = role(context, self._masked) if role else None
@@ -376,6 +379,7 @@ class TrainerRole:
             rule=self._context.task.aggregation.to_json(),
             bits=self._context.task.bits_for(round_.j),
             statistics=self._context.statistics_in(result.delta) if self._context.task.bits else (),
+            on_rounded=partial(self._rounding.check, round_.number),
         )
         if self._scaffold is not None:
             sent = quantised_values(update, result.delta.layout)

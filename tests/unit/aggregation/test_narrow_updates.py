@@ -206,6 +206,33 @@ def test_the_keystream_of_16_bits_continues_across_blocks():
     assert values[BLOCK:].view("<u4")[0] == next(independent_masking.keystream(bytes(32), BLOCK // 2))
 
 
+def test_each_arrays_rounding_error_is_that_of_the_values_that_an_independent_reader_finds():
+    shapes = ((40,), *SHAPES)
+    values = np.random.default_rng(0).normal(0, 0.01, 40 + sum(SIZES))
+    values[:40] *= 1000
+    values[-36] = 30  # The last array shares a block with this scalar.
+    delta, seen = tensors(values, shapes), []
+
+    sent = values_of(packed(delta, on_rounded=seen.append), delta.size)
+
+    exact = np.rint(delta.flat().astype(float) * 2**F)
+    for name, start, stop in zip(delta.names, delta.layout.offsets, delta.layout.offsets[1:], strict=False):
+        error, length = (np.linalg.norm(each[start:stop]) for each in (sent - exact, exact))
+        assert seen[0][name].relative == pytest.approx(error / length if length else 0)
+    assert seen[0]["000:l0"].relative < 0.02 < 0.9 < seen[0]["004:l4"].relative
+
+
+def test_the_rounding_error_of_16_bits_leaves_out_what_was_clipped():
+    header = UpdateHeader(TASK, 2, "Org1MSP", BASE, 1, 0, bits=16)
+    delta = tensors([10**6, 4, 96, 96], [(2,), (2,)])
+
+    update = NarrowUpdate.of(header, UpdateWeighting(1, 4, 0, BOUND, {"rule": "none"}), delta, (0, 4))
+
+    # A quarter of 96 is 1.5 steps of 16, and becomes 1 or 2.
+    assert [sums.relative for sums in update.errors.values()] == [0, pytest.approx(1 / 3)]
+    assert update.errors["001:l1"].update == 2 * 96**2
+
+
 def test_a_member_counts_the_values_beyond_its_share_of_the_range():
     header = UpdateHeader(TASK, 2, "Org1MSP", BASE, 1, 0, bits=16)
     delta = tensors([30_000, 30_004, -(10**6), 8, 40_000], [(4,), (1,)])

@@ -1,5 +1,6 @@
 """What the Python calls do with `bits`, with large models, and with tens of thousands of tensors."""
 
+import re
 import threading
 from dataclasses import replace
 
@@ -122,6 +123,37 @@ def test_a_member_is_told_what_16_bits_clipped_and_the_range_then_grows(network)
     told = [notice for notice in NOTICES if "clipped" in notice]
     assert len(told) == 3
     assert "In round 2 of jump, 16 bits clipped 2 of the 7 values of your update, most of them in sudden" in told[0]
+
+
+@pytest.mark.parametrize(("variance", "count"), [(0.02, 0), (50, 1)])
+def test_a_member_is_told_once_if_a_variance_drowns_its_neighbour_in_8_bits(network, variance, count):
+    def fit(model, _job):
+        return {"running_var": model["running_var"] + variance, "head": model["head"] + np.linspace(0.01, 0.02, 20)}
+
+    task, model = f"drowned-{count}", {"running_var": np.ones(10, np.float32), "head": np.zeros(20, np.float32)}
+    network["North"].create_task(task, weights_of(model), rounds=2, bits=8, trainers=["North"], **UNSCORED)
+
+    network["North"].train(task, np.zeros(20), model=model, fit=fit)
+
+    told = [notice for notice in NOTICES if f"of {task}, rounding changes" in notice]
+    assert [notice.partition(" by ")[0] for notice in told] == [
+        f"In round 1 of {task}, rounding changes your update of head"
+    ] * count
+
+
+def test_16_bits_drown_an_array_that_moves_far_less_than_the_others_but_not_one_that_has_settled(network):
+    model = {name: np.zeros(50, np.float32) for name in ("steady", "settled", "slow", "idle", "last")}
+    network["North"].create_task("calm", weights_of(model), accept=True, masking=True, bits=16, rounds=3, **UNSCORED)
+
+    def fit(own, job):  # A median change of 1 makes the step about 1e-3.
+        changes = {"settled": 1 if job.round < 3 else 1e-4, "slow": 1e-4, "idle": 1e-7}
+        return {name: array + changes.get(name, 1) for name, array in own.items()}
+
+    network.train("calm", dict.fromkeys(NAMES, np.zeros(20)), model=model, fit=fit, accept=True)
+
+    told = [notice for notice in NOTICES if "of calm, rounding changes" in notice]
+    assert len(told) == 3
+    assert all(re.match(r"In round 2 of calm, rounding changes your update of slow by \d+%\. ", each) for each in told)
 
 
 def test_a_model_with_more_than_ten_thousand_tensors_trains(network):

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from fabric_fl.cli.support.ending import exit_before_threads
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -68,3 +69,4 @@ def serve(listen: str, tls_cert: Path, tls_key: Path, guests: Path | None, profi
         raise click.BadParameter(f"{listen!r} is not HOST:PORT", param_hint="--listen")
     logging.getLogger("fabric_fl.network.store").setLevel(logging.INFO)
     server.serve(ConnectionProfile.load(profile), Address.parse(listen), tls_cert, tls_key, guests)
+    exit_before_threads()

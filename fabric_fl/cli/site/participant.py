@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 import click
 
+from fabric_fl.cli.support.ending import exit_before_threads
 from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import with_profile
@@ -91,6 +92,7 @@ def serve(
             start_following(profile, home.root)
         participant.serve()
     click.echo("Stopped, with all its jobs. Nothing is lost: the same command continues them.", err=True)
+    exit_before_threads()
 
 
 @click.command()

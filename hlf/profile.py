@@ -265,6 +265,14 @@ class ConnectionProfile:
         return self.peers[0]
 
     @property
+    def operator(self) -> str | None:
+        """The MSP id of the organisation whose peers this one uses, because it runs none; otherwise None."""
+        own = {peer.address for peer in self.peers}
+        others = {msp_id: peers for msp_id, peers in self.organisations.items() if msp_id != self.msp_id}
+        owners = (msp_id for msp_id, peers in others.items() if own & {peer.address for peer in peers})
+        return None if self.authorities else next(owners, None)
+
+    @property
     def authority(self) -> Authority:
         """The URL and TLS settings of the organisation's first certificate authority in the profile.
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 from functools import partial
 from typing import Any
 
@@ -17,9 +18,11 @@ from fl_chaincode.caller import Caller
 from hlf.gateway import connect as connect_gateway
 from hlf.gateway.membership import is_dismissed
 from hlf.gateway.peer import query_peer
-from hlf.gateway.pinned_roots import PINNED_BLOCK, PinnedRoots
+from hlf.gateway.pinned_roots import PINNED_BLOCK, PinnedRoots, missing_pinned_block
 from hlf.gateway.roots import ChannelRoots
 from hlf.profile import ConnectionProfile
+
+logger = logging.getLogger(__name__)
 
 
 def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStack) -> dict[str, Any]:
@@ -35,6 +38,8 @@ def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStac
     # An organisation without a peer does not trust the one that it asks. It derives the channel's root certificates
     # from the configuration block that it saved when it joined.
     pinned = profile.folder / PINNED_BLOCK
+    if (warning := missing_pinned_block(profile)) is not None:
+        logger.warning("%s. %s", *warning)
     roots = PinnedRoots(pinned.read_bytes(), query) if pinned.exists() else ChannelRoots(profile, settings.channel)
     network, caller = gateway.network(settings.channel), Caller.from_creator(profile.identity.serialize())
 

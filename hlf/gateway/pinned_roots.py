@@ -20,6 +20,7 @@ from hlf.channel.signaturecache import SignatureCache
 from hlf.errors import FabricError
 from hlf.identity import Identity, InvalidIdentity
 from hlf.msp import MSP, MSPManager
+from hlf.profile import ConnectionProfile
 
 PINNED_BLOCK = "pinned.block"
 """The name of the file, beside a connection profile, that holds the pinned configuration block."""
@@ -103,3 +104,14 @@ def _config_block_at(query: Query, channel: str, number: int) -> common_pb2.Bloc
     block = block_by_number(query, channel, number)
     last = protoutil.last_config_index(block)
     return block if last >= number else block_by_number(query, channel, last)
+
+
+def missing_pinned_block(profile: ConnectionProfile) -> tuple[str, str] | None:
+    """Return a warning and its remedy if an organisation uses another's peers, and has no pinned block; else None."""
+    if profile.operator is None or (profile.folder / PINNED_BLOCK).exists():
+        return None
+    return (
+        f"{profile.msp_id} uses the peer of {profile.operator}, but {profile.folder} has no {PINNED_BLOCK}. So it must "
+        "ask most members' peers for their root certificates, and waits if it cannot reach them",
+        "Copy that file from the folder in which you joined. For a pod, add it to the organisation's Secret.",
+    )

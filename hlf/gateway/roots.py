@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -21,11 +22,15 @@ _MAX_PARALLEL_QUERIES = 16
 
 
 class ChannelRoots:
-    """The root CAs of a channel's organisations, on which the peers of most organisations in `profile` agree."""
+    """The root CAs of a channel's organisations, on which the peers of most organisations in `profile` agree.
+
+    Organisations that share a peer have one vote together, because one operator answers for them.
+    """
 
     def __init__(self, profile: ConnectionProfile, channel: str) -> None:
         self._profile = profile
         self._channel = channel
+        self._voters = _voters(profile.organisations)
         self._configs: dict[str, ChannelConfig] = {}  # by organisation: the configuration that its peer reported
         self._silent: GatewayError | None = None  # the last error from asking a peer; raised if too few answer
 
@@ -48,10 +53,9 @@ class ChannelRoots:
         self._majority_msp(identity.msp_id).chain(identity)
 
     def _fetch_channel_configs(self) -> None:
-        organisations = {msp_id: peers for msp_id, peers in self._profile.organisations.items() if peers}
         with ThreadPoolExecutor(_MAX_PARALLEL_QUERIES) as pool:
-            answers = pool.map(self._first_channel_config, organisations.values())
-            by_organisation = dict(zip(organisations, answers, strict=True))
+            answers = pool.map(self._first_channel_config, self._voters.values())
+            by_organisation = dict(zip(self._voters, answers, strict=True))
         self._configs = {msp_id: config for msp_id, config in by_organisation.items() if config is not None}
 
     def _first_channel_config(self, peers: tuple[Endpoint, ...]) -> ChannelConfig | None:
@@ -83,7 +87,7 @@ class ChannelRoots:
                 key = frozenset(authority.public_bytes(Encoding.DER) for authority in authorities)
                 named[key] = msp
                 votes[key] += 1
-        voters = sum(1 for peers in self._profile.organisations.values() if peers)
+        voters = len(self._voters)
         for key, count in votes.most_common(1):
             if 2 * count > voters:
                 return named[key]
@@ -94,3 +98,16 @@ class ChannelRoots:
             code="FL-LEDGER-ROOTS",
             remedy="Compare what `peer channel fetch config` gives with each organisation's peer.",
         )
+
+
+def _voters(organisations: Mapping[str, tuple[Endpoint, ...]]) -> dict[str, tuple[Endpoint, ...]]:
+    """Return the peers of each organisation that has any. Those that share a peer are joined, under one's MSP id."""
+    voters: dict[str, dict[str, Endpoint]] = {}
+    for msp_id, peers in organisations.items():
+        own = {peer.address.lower(): peer for peer in peers}
+        sharing = [other for other, theirs in voters.items() if theirs.keys() & own.keys()]
+        for other in sharing:
+            own |= voters.pop(other)
+        if own:
+            voters[sharing[0] if sharing else msp_id] = own
+    return {msp_id: tuple(peers.values()) for msp_id, peers in voters.items()}

@@ -18,6 +18,7 @@ from hlf.gateway import roots
 from hlf.gateway.errors import EvaluateError
 from hlf.gateway.roots import ChannelRoots
 from hlf.identity import InvalidIdentity
+from hlf.profile import Endpoint
 
 
 def configuration(block: common_pb2.Block) -> bytes:
@@ -50,15 +51,16 @@ def forged(impostor: Organization) -> bytes:
 def asked(monkeypatch: pytest.MonkeyPatch) -> Any:
     """Return the roots of a channel whose organisations' peers answer so; None for one that does not answer."""
 
-    def made(*answers: bytes | None) -> ChannelRoots:
-        def ask(peer: int, *_: object) -> bytes:
-            answer = answers[peer]
+    def made(*answers: bytes | None, **guests: int) -> ChannelRoots:
+        def ask(peer: Endpoint, *_: object) -> bytes:
+            answer = answers[int(peer.name)]
             if answer is None:
                 raise EvaluateError("nobody listens", grpc_code=grpc.StatusCode.UNAVAILABLE)
             return answer
 
         monkeypatch.setattr(roots, "query_peer", ask)
-        peers = {f"Org{number + 1}MSP": (number,) for number in range(len(answers))}
+        numbers = {f"Org{number + 1}MSP": number for number in range(len(answers))} | guests
+        peers = {msp_id: (Endpoint(str(number), f"peer{number}:7051", None),) for msp_id, number in numbers.items()}
         return ChannelRoots(SimpleNamespace(organisations=peers, identity=None), CHANNEL)  # type: ignore[arg-type]
 
     return made
@@ -85,3 +87,11 @@ def test_no_certificate_is_accepted_without_a_majority_for_the_roots(
 
 def test_a_profile_with_only_its_own_peers_trusts_their_roots(asked: Any, honest: bytes) -> None:
     asked(honest).require(organizations()[2].client.identity)
+
+
+def test_a_peer_that_a_guest_also_names_counts_once(
+    asked: Any, honest: bytes, forged: bytes, impostor: Organization
+) -> None:
+    with pytest.raises(FabricError, match="FL-LEDGER-ROOTS"):
+        asked(forged, honest, GuestMSP=0).require(impostor.client.identity)
+    asked(forged, honest, honest, GuestMSP=0, OtherGuestMSP=0).require(organizations()[1].client.identity)

@@ -16,8 +16,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "At {{ $labels.instance }}, a job fails or has ended too early, a task cannot continue, or assignments.yaml is not valid."
-          description: "`fabric-fl network status` names the problem and its remedy."
+          summary: "At {{ $labels.instance }}, a job fails, holds up a round or has ended too early, a task cannot continue, or assignments.yaml is not valid."
+          description: "`fabric-fl doctor` names the problem and its remedy."
 
       - alert: FabricFLNetworkProblem
         expr: fabric_fl_network_problems > 0

@@ -265,6 +265,11 @@ class Remote:
         if digests:
             self._copies.sync_unsent(digests)
 
+    @property
+    def upload_error(self) -> BlobStoreError | None:
+        """Why the queued uploads keep failing; None if they do not."""
+        return error if isinstance(error := self._queue.error, BlobStoreError) else None
+
     def awaited_uploads(self) -> tuple[Progress, ...]:
         """Return the progress of the running uploads of blobs that another organisation lacks."""
         running = self.uploading.transfers()

@@ -190,6 +190,11 @@ class BlobStore:
             for meter, listener in zip(meters, before, strict=True):
                 meter.notify = listener
 
+    @property
+    def upload_error(self) -> BlobStoreError | None:
+        """Why the uploads in the background keep failing; None if they do not."""
+        return None if isinstance(self._place, Directory) else self._place.upload_error
+
     def finish_uploads(self, stop: threading.Event | None = None, *, also: Sequence[str] = ()) -> None:
         """Wait until all queued blobs are uploaded; once `stop` is set, only for those that others lack, and `also`.
 

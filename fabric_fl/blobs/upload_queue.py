@@ -108,11 +108,16 @@ class UploadQueue:
         with self._changed:
             return self._entries[digest].priority if digest in self._entries else Priority.NEEDED
 
+    @property
+    def error(self) -> Exception | None:
+        """The last error if the queue's uploads keep failing; otherwise None."""
+        with self._changed:
+            return self._error if self._entries and self._failures >= _FAILURES else None
+
     def raise_if_down(self) -> None:
         """Raise the last error if the queue's uploads keep failing."""
-        with self._changed:
-            if self._entries and self._error is not None and self._failures >= _FAILURES:
-                raise self._error.with_traceback(None)
+        if (error := self.error) is not None:
+            raise error.with_traceback(None)
 
     def step(self, last: Priority = Priority.SPARE) -> bool:
         """Upload the next part in this thread; return False if no blob of priority `last` or before is queued.

@@ -11,6 +11,7 @@ from typing import NoReturn
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.approval_policy import ApprovalPolicy
+from fabric_fl.jobs.holdups import OverdueWatch, Problem, holdup
 from fabric_fl.jobs.lock import JobRunningError, job_lock, running_job
 from fabric_fl.jobs.preconditions import is_named
 from fabric_fl.jobs.standing import status
@@ -47,6 +48,7 @@ class StandingParticipant:
         is_connected: Whether the last pass could read the ledger.
         file_error: Why the file of assignments is not valid; None if it is.
         not_taken: Why it does not take part in running tasks that name the organisation, by their IDs.
+        holdups: The problems of jobs that run, but cannot get on.
 
     Raises:
         ProfileError: The folder is not an organisation's.
@@ -60,12 +62,14 @@ class StandingParticipant:
         self._assignments: tuple[Assignment, ...] | None = None
         self._tasks: dict[str, Task] = {}
         self._jobs: dict[str, AssignedJob] = {}
+        self._watches: dict[str, OverdueWatch] = {}
         self._saved: status.Status | None = None
         self._failure = ""
         self._passed_at = time.monotonic()
         self.is_connected = False
         self.file_error: AssignmentsError | None = None
         self.not_taken: dict[str, str] = {}
+        self.holdups: list[Problem] = []
 
     @property
     def jobs(self) -> list[AssignedJob]:
@@ -102,6 +106,7 @@ class StandingParticipant:
             try:
                 self._look_locally()
                 self._tasks.clear()  # After an outage, a restored ledger may have other tasks under the same IDs.
+                self._watches.clear()  # Nor does the time of an outage count.
                 profile = ConnectionProfile.load(self._profile)
                 with open_ledger(profile, patience=0) as ledger:
                     while not is_renewed(profile):
@@ -124,7 +129,8 @@ class StandingParticipant:
         self._look_locally()
         profile = ConnectionProfile.load(self._profile)
         not_taken, wanted = {}, {}
-        for task in self._open_tasks(ledger, profile.msp_id):
+        running = self._running_tasks(ledger)
+        for task in self._open_tasks(ledger, running, profile.msp_id):
             decided = self._decide(ledger, profile, task)
             if isinstance(decided, Agreement):
                 wanted[task.id] = decided
@@ -141,6 +147,7 @@ class StandingParticipant:
             stamps = [file.stat().st_ctime_ns for file in agreement.assignment.files if file.exists()]
             job = self._jobs.setdefault(name, AssignedJob(name, self._private))
             job.keep_running(launch, (stamps, agreement.approval))
+        self._look_for_holdups(ledger, running, profile.msp_id)
         self._save_status()
         self._passed_at = time.monotonic()
 
@@ -160,10 +167,22 @@ class StandingParticipant:
             logger.info("Assignments in %s: %d.", self._file, len(read))
         self._assignments, self.file_error = read, None
 
-    def _open_tasks(self, ledger: FLLedger, msp_id: str) -> list[Task]:
-        """Return the main tasks and initial counts in which the organisation has something left to do."""
+    def _look_for_holdups(self, ledger: FLLedger, running: list[Task], msp_id: str) -> None:
+        active = {name for name, job in self._jobs.items() if job.is_running}
+        watched = [task.id for task in running if active & {task.id, name_of(task)}]
+        self._watches = {name: self._watches.get(name) or OverdueWatch() for name in watched}
+        problems = []
+        for name, watch in self._watches.items():
+            overdue = watch.problem(now := ledger.status(name), msp_id)
+            problems.append(holdup(now, msp_id, self._private) or overdue)
+        self.holdups = [problem for problem in problems if problem is not None]
+
+    def _running_tasks(self, ledger: FLLedger) -> list[Task]:
         names = {head.task for head in ledger.records(Head, {"status": RUNNING}) if TASK_ID.fullmatch(head.task)}
-        running = [task for name in sorted(names) if (task := self._task(ledger, name)) is not None]
+        return [task for name in sorted(names) if (task := self._task(ledger, name)) is not None]
+
+    def _open_tasks(self, ledger: FLLedger, running: list[Task], msp_id: str) -> list[Task]:
+        """Return the main tasks and initial counts in which the organisation has something left to do."""
         due = {task.id for task in running if not follows_result(task)}
         # The main task's job also joins the follow-up tasks, after checking them against the main task.
         due |= {name_of(task) for task in running if follows_result(task) and self._is_awaited(ledger, task, msp_id)}
@@ -200,7 +219,7 @@ class StandingParticipant:
         return agreement_to(task, profile.msp_id, self._assignments or (), approvals, has_declined=has_declined)
 
     def _save_status(self) -> None:
-        problems = [problem for job in self.jobs if (problem := job.problem) is not None]
+        problems = [problem for job in self.jobs if (problem := job.problem) is not None] + self.holdups
         if self.file_error is not None:
             problems.append((self.file_error.message, self.file_error.remedy))
         now = status.Status(tuple(sorted(self._jobs)), tuple(problems))

@@ -1,4 +1,4 @@
-"""Find training jobs that have ended too early, and tasks that cannot continue."""
+"""Find training jobs that have ended too early or cannot get on, and tasks that cannot continue."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def problems_in(folder: Path) -> list[Finding]:
 
 
 def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> Iterator[Finding]:
-    """Yield a diagnostic finding for each running task that cannot continue, or whose local job process has exited.
+    """Yield a diagnostic finding for each running task that cannot continue, or whose local job has exited or is stuck.
 
     Only tasks that the organisation created, trains or validates are checked. The problems of a running
     `participant serve` are included.
@@ -53,6 +53,7 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
     """
     from fabric_fl._command_text import command_line
     from fabric_fl.jobs.exit_status import read_exit_status
+    from fabric_fl.jobs.holdups import holdup
     from fabric_fl.jobs.lock import is_job_running
     from fabric_fl.jobs.standing.status import current_status
     from fabric_fl.ledger.waiting import declined, stopped, who_left
@@ -74,6 +75,8 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
             yield Finding(f"{name} {stop}", f"{todo} shows how its creator can continue or cancel it.")
         elif task.id in standing.tasks:  # `participant serve` restarts this job, and has reported any failure.
             continue
+        elif (held := holdup(status, msp_id, private)) is not None:
+            yield Finding(*held)
         elif is_job_running(private, task.id) is False and msp_id not in declined(ledger, status):
             problem = f"the job of {msp_id} has ended, but {name} is still running"
             last = read_exit_status(private, task.id)

@@ -40,7 +40,7 @@ _HELP = {
     "fabric_fl_assignments_valid": "Whether the file of assignments can be read.",
     "fabric_fl_jobs_running": "Jobs that the standing participant runs.",
     "fabric_fl_tasks_not_taken": "Running tasks that name the organisation, and for which it starts no job.",
-    "fabric_fl_job_problems": "Jobs that fail or have ended too early, and tasks that cannot continue.",
+    "fabric_fl_job_problems": "Jobs that fail, cannot get on or have ended too early, and tasks that cannot continue.",
     "fabric_fl_task_problems": METRIC_HELP,
     "fabric_fl_network_problems": "What `fabric-fl doctor` finds.",
     "fabric_fl_channel_height": "The most blocks that any member's peer has.",

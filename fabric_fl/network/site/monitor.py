@@ -71,13 +71,19 @@ def _token(folder: Path) -> bytes:
         return b""
 
 
+def _state_of_jobs(participant: StandingParticipant) -> str:
+    if any(job.problem for job in participant.jobs):
+        return "failing"
+    return "stalled" if participant.holdups else "ok"
+
+
 def _app(participant: StandingParticipant, measurements: Measurements, token: bytes, owner: int) -> Starlette:
     async def health(_: Request) -> Response:
         # Only a stuck loop fails the probe. A restart cures no outage, and would lose the last valid assignments.
         checks = {
             "ledger": "ok" if participant.is_connected else "unreachable",
             "assignments": "ok" if participant.file_error is None else "invalid",
-            "jobs": "failing" if any(job.problem for job in participant.jobs) else "ok",
+            "jobs": _state_of_jobs(participant),
         }
         if participant.is_stuck:
             return JSONResponse({"status": "stuck", **checks}, 503)

@@ -1,0 +1,114 @@
+"""Notice a job that runs but cannot get on, for `doctor`, /healthz and the alarms.
+
+A job waits through outages instead of failing, so its exit status shows none. It keeps `obstacle.json` in the task's
+private folder while all its steps fail.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Self
+
+from fabric_fl._text import duration
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.lock import is_job_running
+from fabric_fl.jobs.patience import longest_wait_s
+from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.ledger.waiting import Standstill, WithoutUpdate, waits
+from fabric_fl.tasks.taskgroup import follows_result, name_of
+from fl_chaincode.records import Task
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
+
+LASTING_S = 60.0
+"""Seconds after which failing steps are reported, unless the task's `patience_s` is shorter. A restart takes less."""
+_FILE = "obstacle.json"
+
+Problem = tuple[str, str]
+"""What is wrong, and its remedy."""
+
+
+class ObstacleNote:
+    """Records why a job's steps keep failing, during a `with` block."""
+
+    def __init__(self, private: Path, task: Task) -> None:
+        self._file = private / task.id / _FILE
+        self._lasting_s = min(LASTING_S, task.patience_s)
+        self._since = math.inf
+        self._has_written = False
+
+    def __enter__(self) -> Self:
+        self._delete()  # A job that was killed has left its note.
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.clear()
+
+    def note(self, error: FabricFLError) -> None:
+        """Note that a step has failed, and will be repeated. The first error that is written stays."""
+        self._since = min(self._since, time.monotonic())
+        if not self._has_written and time.monotonic() - self._since >= self._lasting_s:
+            with suppress(OSError):  # The job reports a full disk when it needs to write.
+                write_atomically(self._file, json.dumps([error.message, error.remedy]), mode=PRIVATE)
+                self._has_written = True
+
+    def clear(self) -> None:
+        """Note that a step has succeeded."""
+        if self._has_written:
+            self._delete()
+        self._since, self._has_written = math.inf, False
+
+    def _delete(self) -> None:
+        with suppress(OSError):
+            self._file.unlink()
+
+
+def holdup(status: TaskStatus, msp_id: str, private: Path) -> Problem | None:
+    """Return why an organisation's running job cannot get on; None if nothing is known to hinder it."""
+    if status.finished or not is_job_running(private, status.task.id):
+        return None
+    job = f"the job for {name_of(status.task)}"
+    holding = f"{job} holds up round {status.round.number}, because it"
+    if any(isinstance(wait, WithoutUpdate) and msp_id in wait.organisations for wait in waits(status)):
+        return f"{holding} has lost its masking key, or has no examples", "Its log says what to do."
+    with suppress(OSError, ValueError, TypeError):
+        message, remedy = json.loads((private / status.task.id / _FILE).read_text(encoding="utf-8"))
+        subject = holding if _is_awaited(status, msp_id) else job
+        return f"{subject} cannot get on: {message}", f"{remedy} The job then continues automatically.".lstrip()
+    return None
+
+
+class OverdueWatch:
+    """Notices that a task has waited for an organisation for as long as the other members ever wait.
+
+    That is the only sign of a program that hangs, in its training or before it has joined.
+    """
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._model, self._since = -1, math.inf
+
+    def problem(self, status: TaskStatus, msp_id: str) -> Problem | None:
+        """Note a task's present status, and return a problem if the organisation is overdue."""
+        is_awaited = _is_awaited(status, msp_id)
+        if not is_awaited or status.head.j != self._model:
+            self._model, self._since = status.head.j, math.inf
+        if is_awaited:
+            self._since = min(self._since, self._clock())
+        limit_s = max(LASTING_S, longest_wait_s(status.task))
+        if self._clock() - self._since < limit_s:
+            return None
+        return (
+            f"the job for {name_of(status.task)} holds up the task, which has waited for it for {duration(limit_s)}",
+            "Its output is in the log of `participant serve`. If it hangs, end its process: it is started again.",
+        )
+
+
+def _is_awaited(status: TaskStatus, msp_id: str) -> bool:
+    """Return whether a round waits for a step of this organisation's job. A job need not join a follow-up task."""
+    steps = {wait.what for wait in waits(status) if msp_id in wait.organisations and not isinstance(wait, Standstill)}
+    return bool(steps - {"join"} if follows_result(status.task) else steps)

@@ -15,7 +15,15 @@ from fabric_protos.common import configuration_pb2
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.configupdate import config_of
 from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.fabric.topology import EVERY_INTERFACE, Placement, Topology, assign_ports, known_orderers
+from fabric_fl.network.fabric.topology import (
+    EVERY_INTERFACE,
+    Authority,
+    Placement,
+    Topology,
+    assign_ports,
+    known_orderers,
+    load_topology,
+)
 from fabric_fl.network.plan import Plan
 from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import write_atomically
@@ -28,18 +36,30 @@ def write_placements(plan: Plan, layout: Layout) -> None:
     known_orderers(layout, *plan.consortium.ordering)
     fields = {address: field for field, address in plan.consortium.addresses().items()}
     founded = dict(_founding_addresses(topology, layout))
-    placements = {}
+    placements, before = {}, {each.name: each for each in load_topology(plan.consortium, layout).authorities}
     for node in topology.nodes:
         former = [founded.get(node.name, node.address), *map(Address.parse, plan.former_of(fields.get(node.address)))]
         is_own = not plan.here or node.organisation in plan.here
         usual = Placement.usual(node.address)
         now = placement_of(node.address, plan) if is_own else usual
+        if plan.here and is_own and node.name in before and _is_for_this_machine(before[node.name], plan, layout):
+            now = Placement.usual(Address("localhost", node.address.port))
         placement = replace(now, former=tuple(each for each in dict.fromkeys(former) if each != node.address))
         if placement != usual:
             placements[node.name] = placement.to_json()
     if placements or layout.placements.exists():
         make_private(layout.root)
         write_atomically(layout.placements, json.dumps(placements, indent=2) + "\n")
+
+
+def _is_for_this_machine(authority: Authority, plan: Plan, layout: Layout) -> bool:
+    """Return whether a company's CA listens only on loopback. No other member needs it.
+
+    A CA that an earlier release has opened stays open, because the company's other machines may enrol there.
+    """
+    if authority.address.port in dict(plan.listen) or Placement.usual(authority.address).listen.host != EVERY_INTERFACE:
+        return False
+    return authority.listen.host != EVERY_INTERFACE or not layout.ca_certificate(authority.name).exists()
 
 
 def placement_of(published: Address, plan: Plan) -> Placement:

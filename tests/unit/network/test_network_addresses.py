@@ -109,6 +109,24 @@ def test_the_own_store_follows_into_a_bucket_and_back(home):
         assert settings(home)["store"] == store
 
 
+@pytest.mark.parametrize("is_new", [True, False], ids=["new", "of an earlier release"])
+def test_a_new_ca_listens_only_on_loopback_unless_its_operator_opens_it(home, is_new):
+    layout = Layout.of(home)
+
+    def listens(port, **changes):
+        up(home, planned(org1={"ca": Address(PUBLIC, port)}, **changes))
+        return str(load_topology(load(home).consortium, layout).authority("org1").listen)
+
+    if is_new:
+        assert listens(7054) == "127.0.0.1:7054"
+    layout.node("ca-org1").mkdir(parents=True)
+    layout.ca_certificate("ca-org1").touch()  # It has run.
+
+    host = "127.0.0.1" if is_new else "0.0.0.0"
+    assert [listens(7054), listens(8054)] == [f"{host}:7054", f"{host}:8054"]
+    assert listens(8054, listen=((8054, Address("10.0.0.5", 8054)),)) == "10.0.0.5:8054"
+
+
 def peer_settings(home):
     topology = load_topology(load(home).consortium, Layout.of(home))
     return peerconfig.settings(topology.peers[0], topology, "peer", "builder", (3, 1))["peer"]
